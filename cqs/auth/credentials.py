@@ -123,8 +123,8 @@ class Credentials:
                 await with_timeout(CATCH_UP_S_MAX, self._poll_if_outdated())
 
     def build_loop(self) -> Loop:
-        effect, events = "Signed calls are refused.", ("access_keys_unknown", "background_work_resumed")
-        return Loop("access keys", effect, self.refresh, REFRESH_MS / 1_000, events=events)
+        effect = "Signed calls are refused."
+        return Loop("access keys", effect, self.refresh, REFRESH_MS / 1_000, event="access_keys_unknown")
 
     async def _read_key_ids(self) -> set[str]:
         await self.refresh()

@@ -42,8 +42,7 @@ class KeyUsage:
         return stored | {key_id: max(at_ms, stored.get(key_id, 0)) for key_id, at_ms in unsaved.items()}
 
     def build_loop(self) -> Loop:
-        effect, events = "The last use of access keys is not saved.", (_NOT_SAVED, "background_work_resumed")
-        return Loop("key usage", effect, self._save, SAVE_S, events=events)
+        return Loop("key usage", "The last use of access keys is not saved.", self._save, SAVE_S, event=_NOT_SAVED)
 
     async def save(self) -> None:
         """Saves once more at a stop, within STOP_S_MAX. A failure is only logged."""

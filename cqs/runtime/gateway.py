@@ -56,6 +56,7 @@ from cqs.runtime.tls import Certificate
 from cqs.service.engine import Engine
 from cqs.store.backend import Backend
 from cqs.store.election import Election, count_standbys
+from cqs.util.aio import cancel_all
 from cqs.util.disclosure import SEE_LOG, Refusal, may_see_details, redact_refusal
 from cqs.util.failures import find_failures
 from cqs.util.loops import Loop
@@ -190,9 +191,7 @@ class Gateway:
         try:
             await self.http.stop()
         finally:
-            for loop in self._loops:
-                loop.cancel()
-            await asyncio.gather(*self._loops, return_exceptions=True)
+            await cancel_all(self._loops)
 
     def refuse(self) -> str:
         """Returns why the empty engine serves nothing."""

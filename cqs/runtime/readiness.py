@@ -136,7 +136,9 @@ class Readiness:
         if trouble:
             found.insert(0, make_degradation("store", trouble))
         self._shed_checks = self._shed_checks + 1 if self._membership.should_shed_clients() else 0
-        self._checked = {one.kind: one for one in found}
+        before, self._checked = self._checked, {one.kind: one for one in found}
+        if ended := before.keys() - self._checked.keys():  # Work that failed for them may be tried again much later.
+            self.failures.excuse(*(before[kind].subject for kind in ended))
         self._is_store_down = is_fatal or bool(self._membership.store_problem)
         self._update()
 

@@ -32,6 +32,7 @@ from cqs.store.backend import Backend
 from cqs.store.election import Election, StandbyHealth
 from cqs.store.interface import PairServer, Store
 from cqs.store.scans import StoreScans
+from cqs.util.aio import cancel_all
 from cqs.util.failures import HANG, STORE, Failures, find_failures, isolate, report_progress
 from cqs.util.loops import DONE, Loop, Pause
 
@@ -89,6 +90,7 @@ async def wait_for_term(
 ) -> None:
     """Rehearses until the election is won. `find_trouble` returns any further problem to report to the other
     servers. With `has_intents`, it settles those that this server's last term left open."""
+    find_failures().excuse(STORE)  # The last term's work is not tried again here.
     rehearsals = _Rehearsals(config, backend, election, find_trouble)
     loops = [
         Loop("rehearsal", "Nothing checks that this standby can take over.", rehearsals.step, RETRY_S, first_s=0),
@@ -101,9 +103,7 @@ async def wait_for_term(
     try:
         await election.win()
     finally:
-        for task in tasks:
-            task.cancel()
-        await asyncio.wait(tasks)
+        await cancel_all(tasks)
 
 
 def list_failing_work(failures: Failures, election: Election) -> list[str]:

@@ -15,6 +15,7 @@ from cqs.errors import ConfigError, CqsError
 from cqs.trigger.functions import Unavailable, build_function
 from cqs.trigger.mapping import Mapping
 from cqs.trigger.poller import Poller
+from cqs.util.aio import cancel_all
 from cqs.util.plural import counted
 
 _log = structlog.get_logger("cqs.trigger")
@@ -137,6 +138,4 @@ async def _confirm(pollers: Sequence[Poller], loops: Sequence[asyncio.Task[None]
 
 
 async def _cancel(tasks: Sequence[asyncio.Task[None]]) -> None:
-    for task in tasks:
-        task.cancel()
-    await asyncio.gather(*tasks, return_exceptions=True)
+    await cancel_all(tasks)

@@ -49,7 +49,7 @@ async def gather_all(*works: Awaitable[object]) -> None:
             raise outcome
 
 
-async def cancel_all(tasks: Collection[asyncio.Task[None]]) -> None:
+async def cancel_all(tasks: Collection[asyncio.Task[T]]) -> None:
     """Cancels the tasks, and returns when all have ended."""
     for task in tasks:
         task.cancel()

@@ -143,7 +143,7 @@ class Failures:
             streaks.pop(subject, None)
 
     def excuse(self, *causes: str) -> None:
-        """Forgets the failures with these causes. Call it throughout an outage that is reported by itself."""
+        """Forgets the failures with these causes, such as those of an outage that is reported by itself."""
         for work, streaks in self._streaks.items():
             self._streaks[work] = {subject: one for subject, one in streaks.items() if one.cause not in causes}
 

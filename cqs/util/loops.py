@@ -76,8 +76,8 @@ class Loop:
     """Ends a pause early, but not the one after a failure. It is cleared before each step."""
     subject: Subject = ""
     """Tells several loops of one name apart."""
-    events: tuple[str, str] | None = None
-    """The log events for a failure and for its end, if the loop has its own."""
+    event: str = ""
+    """The log event for a failure, if the loop has its own."""
     on_stop: Callable[[], Awaitable[None] | None] | None = None
     """Called in the end, such as to cancel the tasks that the steps have started."""
 
@@ -141,7 +141,7 @@ class _Supervisor:
             if self._logged is not None:
                 self._logged = None
                 self._backoff.reset()
-                _log.info(loop.events[1] if loop.events else "background_work_resumed", work=loop.name)
+                _log.info("background_work_resumed", work=loop.name)
             if pause == DONE:
                 return
             await self._pause(loop.period_s if pause is None else pause.duration_s)
@@ -162,8 +162,8 @@ class _Supervisor:
         self._logged = type(error), now_s
         if not isinstance(error, CqsError):
             _log.critical("loop_died", exc_info=error, work=loop.name)
-        elif loop.events:
-            _log.warning(loop.events[0], reason=reason)
+        elif loop.event:
+            _log.warning(loop.event, reason=reason)
         else:
             (_log.info if find_cause(error) else _log.warning)("background_work_failed", work=loop.name, reason=reason)
 

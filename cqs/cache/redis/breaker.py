@@ -13,8 +13,11 @@ from __future__ import annotations
 
 import random
 
+from cqs.util.retry import Backoff
+
 FAILURES_MAX = 3
 PAUSE_MIN_MS, PAUSE_MAX_MS = 200, 5_000
+_BACKOFF = Backoff(PAUSE_MIN_MS / 1_000, PAUSE_MAX_MS / 1_000)
 
 
 class Breaker:
@@ -24,7 +27,7 @@ class Breaker:
     def __init__(self, rng: random.Random) -> None:
         self._rng = rng
         self._failures = 0
-        self._pause_ms = PAUSE_MIN_MS
+        self._failed_probes = 0
         self._closed_again_ms: float | None = None
         self._is_probing = False
 
@@ -44,7 +47,7 @@ class Breaker:
 
     def succeeded(self) -> None:
         self._failures = 0
-        self._pause_ms = PAUSE_MIN_MS
+        self._failed_probes = 0
         self._closed_again_ms = None
         self._is_probing = False
 
@@ -55,7 +58,8 @@ class Breaker:
     def failed(self, now_ms: float) -> None:
         self._failures += 1
         if self._is_probing:
-            self._pause_ms = min(self._pause_ms * 2, PAUSE_MAX_MS)
+            self._failed_probes += 1
         if self._is_probing or self._failures >= FAILURES_MAX:
             self._is_probing = False
-            self._closed_again_ms = now_ms + self._pause_ms * (0.5 + self._rng.random() / 2)
+            pause_ms = 1_000 * _BACKOFF.compute_s(1 + self._failed_probes)
+            self._closed_again_ms = now_ms + pause_ms * (0.5 + self._rng.random() / 2)

@@ -55,6 +55,7 @@ from cqs.cache.redis.script import Script
 from cqs.cache.redis.sharing import name_guest_index
 from cqs.cache.redis.url import Address
 from cqs.errors import CacheUnavailable
+from cqs.util.aio import cancel_all
 from cqs.util.loops import Loop
 
 REGAIN_S = 0.5
@@ -132,9 +133,7 @@ class RedisServer:
         ]
 
     async def close(self) -> None:
-        for task in self._loops:
-            task.cancel()
-        await asyncio.gather(*self._loops, return_exceptions=True)
+        await cancel_all(self._loops)
         await self.link.close()
 
     async def run(self, script: Script, keys: Sequence[bytes], arguments: Sequence[bytes | str | int]) -> Reply:

@@ -39,8 +39,7 @@ class SecretsCheck:
             return Pause(LATER_S if await self.check() else SOON_S)
 
         effect = "Webhook passwords and signing keys may stay unencrypted."
-        events = "secrets_not_sealed", "background_work_resumed"
-        return Loop("secrets", effect, step, SOON_S, self._engine.clock, first_s=0, events=events)
+        return Loop("secrets", effect, step, SOON_S, self._engine.clock, first_s=0, event="secrets_not_sealed")
 
     async def check(self) -> bool:
         """Seals what may be sealed now, and returns whether nothing is left to wait for. Raises StoreUnavailable,

@@ -36,7 +36,7 @@ from cqs.store.postgres.term import Term
 from cqs.store.postgres.url import Database
 from cqs.store.postgres.writer import Append, Call, Delete, Job, Leases, QueueLease, Relocate, Writer, encode
 from cqs.store.recent_sends import RecentSends
-from cqs.util.aio import gather_all, wait_for_any
+from cqs.util.aio import cancel_all, gather_all, wait_for_any
 from cqs.util.failures import isolate
 from cqs.util.loops import DONE, Loop, Pause
 
@@ -92,9 +92,9 @@ class PostgresStore(PostgresCatalog):
         self._tasks += [loop.start() for loop in self._build_loops()]
 
     def _build_loops(self) -> list[Loop]:
-        waiting, events = "Sends to FIFO queues and topics wait.", ("retrying", "background_work_resumed")
+        waiting = "Sends to FIFO queues and topics wait."
         return [
-            Loop("deduplication ids", waiting, self._load_claims, RETRY_S, first_s=0, events=events),
+            Loop("deduplication ids", waiting, self._load_claims, RETRY_S, first_s=0, event="retrying"),
             self.maintenance.build_loop(),
             Loop("database check", "Lost database connections are not restored.", self._watch, RECHECK_S, first_s=0),
             Loop("database size", "The database's size is not measured.", self._measure_database, PRUNE_S, first_s=0),
@@ -192,9 +192,7 @@ class PostgresStore(PostgresCatalog):
             self._is_open = False
         self._has_claims.set()
         await self.commits.close()
-        for task in self._tasks:
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await cancel_all(self._tasks)
         await self.pool.close()
         self._claims.release_all()
 

@@ -69,8 +69,8 @@ class Maintenance:
         self._task = self.build_loop().start()
 
     def build_loop(self) -> Loop:
-        effect, events = "The disk's space is not freed.", ("store_upkeep_failed", "background_work_resumed")
-        return Loop("sqlite maintenance", effect, self._step, RETRY_S, first_s=0, wake=self._wake, events=events)
+        effect, event = "The disk's space is not freed.", "store_upkeep_failed"
+        return Loop("sqlite maintenance", effect, self._step, RETRY_S, first_s=0, wake=self._wake, event=event)
 
     async def stop(self) -> None:
         """Ends the task, and leaves unfinished work to the next start. Idempotent."""

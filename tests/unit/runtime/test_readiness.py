@@ -22,6 +22,7 @@ from cqs.store.cassandra.backend import CassandraBackend
 from cqs.store.coordination import MemoryCluster, MemoryCoordination, Node
 from cqs.store.interface import StoreHost, StoreReport
 from cqs.testing.clock import ManualClock
+from cqs.util.failures import CACHE, STORE, Work
 from tests.engine import make_bench
 
 
@@ -192,3 +193,25 @@ async def test_metrics_keep_the_first_words_of_a_trouble_while_it_lasts(place: P
 
     await place.check()
     assert place.surroundings.list_first_texts() == []
+
+
+@pytest.mark.parametrize("cause", [CACHE, STORE])
+async def test_work_that_failed_for_a_problem_is_no_new_trouble_after_it_unless_it_fails_on(
+    place: Place, cause: str
+) -> None:
+    failures = place.surroundings.failures
+    failures.now_s = place.clock.monotonic_s
+
+    async def fail(**problems: str) -> tuple[str, ...]:
+        for _ in range(5):
+            await place.check(**problems)
+            failures.record(Work("sweep", "Nothing is swept."), 1, "No.", cause, retry_s=900)
+        return place.surroundings.troubles
+
+    place.health = Health("The disk is full.") if cause == STORE else Health()
+    (trouble,) = await fail(**({"a": "can't be reached."} if cause == CACHE else {}))
+    assert trouble.endswith(". Nothing is swept.")
+
+    place.health = Health()
+    assert [event for event, _ in await place.check()] == ["trouble_over"]
+    assert await fail() == ("Nothing is swept. Background work keeps failing (sweep): No.",)

@@ -10,7 +10,7 @@ from cqs.errors import ConfigError
 from cqs.runtime import standby
 from cqs.store.election import StandbyHealth
 from cqs.testing.clock import ManualClock
-from cqs.util.failures import Failures
+from cqs.util.failures import STORE, Failures, Work
 from tests.waiting import until
 
 
@@ -77,3 +77,17 @@ async def test_only_a_bug_in_a_rehearsal_is_also_failing_work(one, error, failur
     assert (one.health[:2], len(one.look())) == ((False, failure), count)
     one.rehearse.side_effect = None
     await until(lambda: one.health[:3] == (True, "", ""))
+
+
+async def test_work_that_the_database_refused_in_the_last_term_is_no_trouble_of_the_standby():
+    one = Standby()
+    one.win = AsyncMock()
+    for _ in range(3):
+        one.clock.advance_ms(10_000)
+        one.failures.record(Work("census", "Nothing is counted."), 1, "A row is locked.", STORE, retry_s=900)
+    assert one.look()
+
+    with one.failures.collect():
+        await standby.wait_for_term(None, SimpleNamespace(shared_clock=None), one, str, has_intents=False)
+
+    assert not one.look()

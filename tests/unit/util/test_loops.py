@@ -84,8 +84,10 @@ async def test_lasting_failure_is_logged_once_and_is_a_trouble_until_a_step_succ
     assert logged == [(level, event), ("info", "background_work_resumed")]
 
 
-async def test_a_loop_keeps_its_own_events(script):
-    assert await script.run([StoreUnavailable("No.")], 1, events=("a", "b")) == [("warning", "a"), ("info", "b")]
+async def test_a_loop_keeps_its_own_event(script):
+    logged = await script.run([StoreUnavailable("No.")], 1, event="a")
+
+    assert logged == [("warning", "a"), ("info", "background_work_resumed")]
 
 
 async def test_a_step_that_reports_its_failure_has_not_succeeded(script):
