@@ -1,5 +1,8 @@
 """The alarms of the overview and of a queue's page, most severe first, each with a link to where the problem can be
-solved. The rules use only sampled data, so checking 10,000 queues takes a few milliseconds."""
+solved. The rules use only sampled data, so checking 10,000 queues takes a few milliseconds.
+
+Every alert rule about a queue has an alarm here with the same threshold (`tests/console/test_alarms_and_alerts.py`).
+"""
 
 from __future__ import annotations
 
@@ -9,6 +12,7 @@ from collections.abc import Callable, Iterator, Sequence
 import msgspec
 
 from cqs.cache.interface import Counts
+from cqs.jobs.worker_report import QUEUE as WORKERS_QUEUE
 from cqs.metrics.declarations import CACHE_TROUBLE
 from cqs.metrics.depths import Depth
 from cqs.metrics.timeseries import Ring
@@ -21,6 +25,7 @@ from cqs.util.finding import Level
 from ..context import RequestContext
 from ..render.formats import counted, cut, duration, number, percent
 from ..state.probes import LocatedNode
+from .lasting import GROWTH_MAX, LASTING_MINUTES, RECENT_MINUTES, count_recent, is_old, measure_growth
 from .queue_list import get_counts, get_ring
 from .statements import is_stalled
 from .topics import list_troubled
@@ -30,10 +35,10 @@ SHOWN_MAX = 12
 LABEL_MAX = 100
 ERROR_SHARE_MAX = 0.05
 ERRORS_MIN = 5
-RETENTION_SHARE_MAX = 0.75
+RETENTION_SHARE_MAX = 0.8
 PAUSED_RETENTION_SHARE_MAX = 0.5
 UNREAD_MS_MAX = 300_000
-RECENT_MINUTES = 10
+DEAD_LETTERED_MAX = 10
 IN_FLIGHT_SHARE_MAX = 0.8
 DANGER, WARNING, NOTICE = 0, 1, 2
 
@@ -70,6 +75,7 @@ def find_alarms(context: RequestContext, problem: str, of_cluster: Sequence[Alar
     found += _failed_moves(context)
     found += _pauses(context, context.console.engine.registry.of_account(context.account))
     found += _stalls_and_losses(context, lambda name: name.account == context.account)
+    found += _failing_messages(context, lambda name: name.account == context.account)
     return sorted(found)
 
 
@@ -93,13 +99,21 @@ def find_queue_alarms(context: RequestContext, queue: Queue) -> list[Alarm]:
     """Returns the alarms of one queue's messages, for its own page."""
     depth = context.console.engine.metrics.depths.get(queue.uid)
     found = list(_stalls_and_losses(context, lambda name: name == queue.key))
+    found += _failing_messages(context, lambda name: name == queue.key)
     found += _pauses(context, [queue])
     if trend := find_trend(context.console.engine, queue):
-        found.append(build_trend_alarm(context, queue, trend))
+        found += find_trend_alarms(context, [(queue, trend)])
     return sorted([*found, *(_queue_alarms(context, depth) if depth else ())])
 
 
-def build_trend_alarm(context: RequestContext, queue: Queue, trend: Trend) -> Alarm:
+def find_trend_alarms(context: RequestContext, trends: Sequence[tuple[Queue, Trend]]) -> Iterator[Alarm]:
+    """Yields an alarm for each trend, except the growth of a dead-letter queue, whose messages have their own."""
+    for queue, trend in trends:
+        if not (trend.is_growing and context.console.engine.registry.sources(queue, "", 1)):
+            yield _build_trend_alarm(context, queue, trend)
+
+
+def _build_trend_alarm(context: RequestContext, queue: Queue, trend: Trend) -> Alarm:
     """Builds the warning of a growing queue, the first among those of queues, or the notice of a shrinking one."""
     level, verb = (WARNING, "is") if trend.is_growing else (NOTICE, "will be")
     change = f"from {number(trend.first)} to {number(trend.last)} in {duration(1_000 * trend.span_s)}"
@@ -116,9 +130,9 @@ def _pauses(context: RequestContext, queues: Sequence[Queue]) -> Iterator[Alarm]
         path, retention_ms = context.links.queue(queue), queue.settings.retention_ms
         age_ms = now_ms - (get_counts(context.console.engine, queue).oldest_ms or now_ms)
         left_ms = max(0, retention_ms - age_ms)
-        if age_ms > PAUSED_RETENTION_SHARE_MAX * retention_ms and queue.is_paused(now_ms + left_ms):
+        if age_ms > PAUSED_RETENTION_SHARE_MAX * retention_ms:
             text = f"{queue.name} is still paused: its oldest message expires in {duration(left_ms)}."
-            yield Alarm(DANGER, -1e14, text, path, "Resume it")
+            yield Alarm(DANGER if queue.is_paused(now_ms + left_ms) else WARNING, -1e14, text, path, "Resume it")
         else:
             end = f"for another {duration(queue.resumes_ms - now_ms)}" if queue.resumes_ms else "until it is resumed"
             yield Alarm(NOTICE, -1e18, f"{queue.name} is paused {end}, and delivers nothing.", path, "Look")
@@ -126,19 +140,40 @@ def _pauses(context: RequestContext, queues: Sequence[Queue]) -> Iterator[Alarm]
 
 def _stalls_and_losses(context: RequestContext, is_wanted: Callable[[QueueName], bool]) -> Iterator[Alarm]:
     """Yields an alarm for each queue that this node has seen stall, or lose messages to retention."""
-    engine = context.console.engine
-    here = "" if engine.cluster.is_standalone else " on this node"
+    engine, here = context.console.engine, _describe_scope(context)
     for name, stalled_s in engine.metrics.unserved.measure_stalls(engine.clock.monotonic_s()).items():
         if is_wanted(name) and (queue := engine.registry.get(name)):
             text = f"for {duration(round(stalled_s * 1_000))} its receives{here} have got nothing"
             text = f"{queue.name} is stalled: {text}, although it holds messages that could be delivered."
             yield Alarm(DANGER, -1e16, text, context.links.queue(queue), "Look")
     for uid, loss in context.console.recent_events.list_losses().items():
+        if loss.queue.name == WORKERS_QUEUE:
+            continue
         if is_wanted(loss.queue) and (queue := engine.registry.get(loss.queue)) and queue.uid == uid:
             lost = f"{counted(loss.messages, 'message')} reached the end of its retention period{here}"
             span, ago = (duration(max(1_000, context.now_ms - at_ms)) for at_ms in (loss.first_ms, loss.last_ms))
             text = f"{queue.name} has lost messages: in the last {span}, {lost}, the latest {ago} ago."
             yield Alarm(DANGER, -1e15, text, context.links.queue(queue, "settings"), "Change it")
+
+
+def _failing_messages(context: RequestContext, is_wanted: Callable[[QueueName], bool]) -> Iterator[Alarm]:
+    """Yields an alarm for each queue in which this node has found damaged messages, or dead-lettered many."""
+    engine = context.console.engine
+    for name, count in engine.coherence.damaged.count().items():
+        if is_wanted(name) and (queue := engine.registry.get(name)):
+            text = f"{queue.name} holds {counted(count, 'damaged message')}, which can't be delivered."
+            yield Alarm(DANGER, -1e16, text, context.links.queue(queue), "Look")
+    for stats in engine.metrics.queues:
+        if stats.dead_lettered > DEAD_LETTERED_MAX and is_wanted(name := QueueName(stats.account, stats.name)):
+            count = count_recent(stats.ring, "dead_lettered", context.now_ms)
+            if count > DEAD_LETTERED_MAX and (queue := engine.registry.get(name)):
+                text = f"{queue.name} has moved {number(count)} messages to its dead-letter queue"
+                text += f" in the last ten minutes{_describe_scope(context)}."
+                yield Alarm(DANGER, -float(count), text, context.links.queue(queue), "Look")
+
+
+def _describe_scope(context: RequestContext) -> str:
+    return "" if context.console.engine.cluster.is_standalone else " on this node"
 
 
 def _is_suspect(depth: Depth, now_ms: int, in_flight_max: int) -> bool:
@@ -150,6 +185,7 @@ def _is_suspect(depth: Depth, now_ms: int, in_flight_max: int) -> bool:
         age_ms > UNREAD_MS_MAX
         or age_ms > RETENTION_SHARE_MAX * depth.retention_ms
         or counts.in_flight > in_flight_max
+        or counts.ready > GROWTH_MAX
         or (depth.is_dead_letter and counts.ready > 0)
     )
 
@@ -259,15 +295,43 @@ def _queue_alarms(context: RequestContext, depth: Depth) -> Iterator[Alarm]:
         text = f"{queue.name}: its oldest message expires in {left}, when its retention ends."
         yield Alarm(DANGER, -float(age_ms), text, context.links.queue(queue, "messages"), "Look")
     is_waiting = counts.head_ms is not None and context.now_ms - counts.head_ms > UNREAD_MS_MAX
-    if is_waiting and not (depth.is_dead_letter or queue.is_paused(context.now_ms) or _is_read(context, queue)):
+    ring, is_paused = get_ring(context.console.engine, queue), queue.is_paused(context.now_ms)
+    should_drain = not (depth.is_dead_letter or is_paused)
+    if should_drain and is_old(ring, counts, context.now_ms):
+        text = f"{queue.name}: its oldest message is {duration(age_ms)} old. {_explain_age(context, queue, counts)}"
+        yield Alarm(WARNING, -float(age_ms), text, context.links.queue(queue), "Look")
+    elif should_drain and is_waiting and not _is_read(context, queue):
         left = counted(counts.ready, "message waits", "messages wait")
         text = f"{queue.name}: nobody has received from it in the last ten minutes, and {left}."
         yield Alarm(WARNING, -float(age_ms) / 1e3, text, context.links.queue(queue), "Look")
+    if not is_paused and (growth := measure_growth(ring, context.now_ms)):
+        trend = find_trend(context.console.engine, queue)
+        if trend is None or not trend.is_growing:  # A steady growth has its own alarm.
+            text = f"{queue.name} is growing by {counted(growth, 'message')} in {LASTING_MINUTES} min."
+            yield Alarm(WARNING, -growth, text, context.links.queue(queue), "Look")
     if counts.in_flight > IN_FLIGHT_SHARE_MAX * context.console.engine.tuning.in_flight_max:
         text = f"{queue.name}: {counted(counts.in_flight, 'message is', 'messages are')} in flight, close to the limit."
         yield Alarm(
             DANGER, -float(counts.in_flight), text, context.links.queue(queue, "messages", state="in_flight"), "Look"
         )
+
+
+def _explain_age(context: RequestContext, queue: Queue, counts: Counts) -> str:
+    """Returns a sentence on why a queue's oldest message stays, as far as this node's recent traffic shows it."""
+    ring, here = get_ring(context.console.engine, queue), _describe_scope(context)
+    received, again, deleted = (
+        count_recent(ring, field, context.now_ms) for field in ("received", "redelivered", "deleted")
+    )
+    if again and not deleted:
+        effect = "A group waits for as long as its first message fails" if queue.settings.is_fifo else "Consumers fail"
+        again_text = counted(again, "redelivery", "redeliveries")
+        return f"{effect}: in ten minutes{here}, the queue had {again_text} and no delete."
+    if ring is not None and counts.in_flight and not received:
+        held = counted(counts.in_flight, "message is", "messages are")
+        return f"A consumer may hang: {held} in flight, and none was received in ten minutes{here}."
+    if not _is_read(context, queue):
+        return "Consumers may be gone: nobody has received from it in the last ten minutes."
+    return "Consumers fail, hang or do not keep up."
 
 
 def _failed_moves(context: RequestContext) -> Iterator[Alarm]:

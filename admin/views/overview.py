@@ -12,12 +12,12 @@ from cqs.node import statistics
 from ..context import RequestContext
 from ..queries.alarms import (
     SHOWN_MAX,
-    build_trend_alarm,
     find_alarms,
     find_audit_alarms,
     find_cluster_alarms,
     find_shard_alarms,
     find_topic_alarms,
+    find_trend_alarms,
 )
 from ..queries.queue_list import fullest
 from ..queries.trends import list_growing
@@ -62,7 +62,7 @@ async def show(context: RequestContext) -> web.StreamResponse:
     alarms = sorted(
         [
             *find_alarms(context, problem, parts),
-            *(build_trend_alarm(context, queue, trend) for queue, trend in growing),
+            *find_trend_alarms(context, growing),
             *await find_shard_alarms(context),
             *await find_topic_alarms(context),
             *await find_audit_alarms(context),

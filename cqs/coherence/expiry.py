@@ -30,6 +30,7 @@ from cqs.audit.intent import Intent
 from cqs.cluster.membership import AHEAD_MS_MAX
 from cqs.coherence.clock_guard import HOLD_MS, ClockGuard
 from cqs.coherence.entries import Entries
+from cqs.coherence.expiry_log import ExpiryLog
 from cqs.coherence.intents import Intents
 from cqs.coherence.missing import MissingMessages
 from cqs.coherence.recovery.dirty_marks import DirtyMarks
@@ -89,6 +90,7 @@ class Expiry(Mechanism):
         self._failed_ms: int | None = None
         self._held: dict[int, _Hold] = {}
         self._removing = asyncio.Lock()
+        self._expiry_log = ExpiryLog(self.clock)
 
     def is_dead_lettering(self, queue: Queue) -> bool:
         return self.is_tag_on and queue.dead_letters_expired
@@ -125,11 +127,12 @@ class Expiry(Mechanism):
 
     def build_loop(self) -> Loop:
         effect = "Expired messages that were held back stay where they are."
-        return Loop("held messages", effect, self.check, CHECK_S, self.clock)
+        return Loop("held messages", effect, self.check, CHECK_S, self.clock, on_stop=self._expiry_log.flush)
 
     async def check(self) -> None:
-        """Reloads the shards with held messages whose reason for being held has changed. If that fails, they stay
-        held."""
+        """Logs what has expired, and reloads the shards with held messages whose reason for being held has changed. If
+        that fails, they stay held."""
+        self._expiry_log.flush_if_due()
         for storage_id, hold in list(self._held.items()):
             queue = self.registry.of_storage(storage_id)
             if queue is None:
@@ -277,4 +280,5 @@ class Expiry(Mechanism):
             left = await self.store.filter_stored(queue, addresses)
             addresses = [address for address in addresses if address not in left]
         self.listener.expired(queue, addresses)
+        self._expiry_log.record(queue, len(addresses))
         self.intents.end(opened)

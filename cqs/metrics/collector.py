@@ -53,6 +53,8 @@ class NodeCollector(Collector):
             for labels, value in series.items():
                 gauge.add_metric(labels, value)
             yield gauge
+        started_s = self._metrics.started_ms / 1_000
+        yield GaugeMetricFamily(d.COUNTERS_START.name, d.COUNTERS_START.documentation, value=started_s)
         build = GaugeMetricFamily(d.BUILD_INFO.name, d.BUILD_INFO.documentation, labels=d.BUILD_INFO.labels)
         build.add_metric(msgspec.structs.astuple(self._metrics.build), 1)
         yield build

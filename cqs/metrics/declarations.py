@@ -441,6 +441,11 @@ WORKERS = _declare("cqs_workers", Kind.GAUGE, "Worker processes. A scrape omits 
 QUEUE_SERIES = _declare("cqs_queue_series", Kind.GAUGE, "Queues with series of their own.")
 NODES = _declare("cqs_nodes", Kind.GAUGE, "Live nodes of this data centre, by their heartbeats; each worker is a node.")
 LEADER = _declare("cqs_leader", Kind.GAUGE, "1 if this node is the leader.")
+COUNTERS_START = _declare(
+    "cqs_counters_start_timestamp_seconds",
+    Kind.GAUGE,
+    "When the counters began at 0, in Unix time: at the start, and in a pair at each takeover.",
+)
 BUILD_INFO = _declare(
     "cqs_build_info",
     Kind.GAUGE,

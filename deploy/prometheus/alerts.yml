@@ -1,4 +1,9 @@
 # docs/guides/alerts.md explains each alert and what to do.
+#
+# increase() misses what a counter had at its first scrape. So a rule for rare events also takes
+# - a series that is new, or differs after a gap, on a node that was scraped before, and
+# - the whole value of a counter that began within the rule's period.
+# Neither holds for old events that a new or restarted Prometheus sees for the first time.
 groups:
   - name: cqs
     rules:
@@ -65,9 +70,10 @@ groups:
           summary: "The pair's PostgreSQL has no synchronous replica"
           description: "If it fails over now, the last acknowledged messages are lost."
           runbook: docs/guides/alerts.md#cqsnosynchronousreplica
+      # The count is stored, so it outlives the servers' series. A server reports 0 until it has read it.
       - alert: CqsTakeoversFrequent
         expr: >-
-          max by (job) (increase(cqs_takeovers_total[15m])) > 5
+          max by (job) (cqs_takeovers_total) - min_over_time((max by (job) (cqs_takeovers_total) > 0)[15m:15s]) > 5
         for: 1m
         labels:
           severity: warning
@@ -327,7 +333,11 @@ groups:
           runbook: docs/guides/alerts.md#cqsoldestmessagenearretention
       - alert: CqsMessagesExpired
         expr: >-
-          sum by (account, queue) (increase(cqs_messages_expired_total{queue!="cqs-workers"}[15m])) > 0
+          sum by (account, queue) (
+          increase(cqs_messages_expired_total{queue!="cqs-workers"}[15m]) > 0
+          or (cqs_messages_expired_total{queue!="cqs-workers"} > 0 unless cqs_messages_expired_total{queue!="cqs-workers"} == last_over_time(cqs_messages_expired_total{queue!="cqs-workers"}[1h] offset 15m))
+          and on (job, instance, worker) last_over_time(cqs_build_info[1h] offset 15m)
+          or cqs_messages_expired_total{queue!="cqs-workers"} > 0 and on (job, instance, worker) time() - cqs_counters_start_timestamp_seconds < 900)
         for: 0m
         labels:
           severity: warning
@@ -335,10 +345,12 @@ groups:
           summary: "Messages of {{ $labels.queue }} have expired"
           description: "They reached the end of the retention period and were deleted."
           runbook: docs/guides/alerts.md#cqsmessagesexpired
+      # An age includes a past delay. So where most waiting messages are delayed, it must also rise with the clock.
       - alert: CqsOldestMessageOld
         expr: >-
           cqs_oldest_message_age_seconds > 3600 unless on (account, queue) cqs_dead_letter_queue == 1
           unless on (account, queue) cqs_queue_paused == 1
+          unless (cqs_messages_delayed > cqs_messages_visible and delta(cqs_oldest_message_age_seconds[10m]) < 0.9 * 600)
         for: 15m
         labels:
           severity: warning
@@ -399,7 +411,12 @@ groups:
           runbook: docs/guides/alerts.md#cqsdeadletters
       - alert: CqsDeadLettersGrow
         expr: >-
-          sum by (account, queue) (increase(cqs_messages_dead_lettered_total[10m])) > 10
+          sum by (account, queue) (
+          (cqs_messages_dead_lettered_total unless cqs_messages_dead_lettered_total < increase(cqs_messages_dead_lettered_total[10m]))
+          and on (job, instance, worker) time() - cqs_counters_start_timestamp_seconds < 600
+          or (cqs_messages_dead_lettered_total unless last_over_time(cqs_messages_dead_lettered_total[1h] offset 10m))
+          and on (job, instance, worker) cqs_build_info offset 10m
+          or increase(cqs_messages_dead_lettered_total[10m])) > 10
         for: 0m
         labels:
           severity: critical
@@ -407,11 +424,15 @@ groups:
           summary: "{{ $labels.queue }} moves many messages to its dead-letter queue"
           description: "More than ten in ten minutes: a consumer fails for every message, or a bad release is out."
           runbook: docs/guides/alerts.md#cqsdeadlettersgrow
-      # The second part finds drops in a topic's first publishes, whose series has no earlier value to compare with.
-      # The third holds while copies are kept, also across a change of the node that reports them.
+      # The last part holds while copies are kept, also across a change of the node that reports them.
       - alert: CqsTopicDropsCopies
         expr: >-
-          sum by (account, topic) (increase(cqs_topic_copies_total{outcome=~"kept|dropped"}[15m]) > 0 or (cqs_topic_copies_total{outcome=~"kept|dropped"} > 0 unless last_over_time(cqs_topic_copies_total{outcome=~"kept|dropped"}[1h] offset 15m))) or max by (account, topic) (max_over_time(cqs_topic_kept_copies[2m])) > 0
+          sum by (account, topic) (
+          increase(cqs_topic_copies_total{outcome=~"kept|dropped"}[15m]) > 0
+          or (cqs_topic_copies_total{outcome=~"kept|dropped"} > 0 unless cqs_topic_copies_total{outcome=~"kept|dropped"} == last_over_time(cqs_topic_copies_total{outcome=~"kept|dropped"}[1h] offset 15m))
+          and on (job, instance, worker) last_over_time(cqs_build_info[1h] offset 15m)
+          or cqs_topic_copies_total{outcome=~"kept|dropped"} > 0 and on (job, instance, worker) time() - cqs_counters_start_timestamp_seconds < 900)
+          or max by (account, topic) (max_over_time(cqs_topic_kept_copies[2m])) > 0
         for: 0m
         labels:
           severity: critical
@@ -421,7 +442,11 @@ groups:
           runbook: docs/guides/alerts.md#cqstopicdropscopies
       - alert: CqsJournalIncomplete
         expr: >-
-          sum by (instance) (increase(cqs_journal_missing_events_total[15m])) > 0
+          sum by (instance) (
+          increase(cqs_journal_missing_events_total[15m]) > 0
+          or (cqs_journal_missing_events_total > 0 unless cqs_journal_missing_events_total == last_over_time(cqs_journal_missing_events_total[1h] offset 15m))
+          and on (job, instance, worker) last_over_time(cqs_build_info[1h] offset 15m)
+          or cqs_journal_missing_events_total > 0 and on (job, instance, worker) time() - cqs_counters_start_timestamp_seconds < 900)
         for: 0m
         labels:
           severity: warning

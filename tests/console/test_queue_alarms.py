@@ -40,6 +40,19 @@ async def test_loss_to_retention_is_shown_for_an_hour_although_the_queue_is_empt
     assert await find_pages(desk, "has lost messages") == []
 
 
+async def test_the_reports_of_workers_expire_without_an_alarm(desk: Desk) -> None:
+    desk.console.recent_events.expired(await desk.bench.create("cqs-workers"), [1])
+
+    assert "has lost messages" not in (await desk.get("/")).words
+
+
+async def test_damaged_messages_are_shown_with_their_queue(desk: Desk) -> None:
+    queue, _ = await desk.bench.create("orders"), await desk.bench.create("other")
+    desk.bench.store.damage.record(queue.storage_id, 1)
+
+    assert await find_pages(desk, "orders holds 1 damaged message") == ["overview", "orders"]
+
+
 async def test_messages_about_to_expire_are_shown_whichever_node_deletes_them(desk: Desk) -> None:
     queue, _ = await desk.bench.create("orders", retention_ms=60_000), await desk.bench.create("other")
     await desk.bench.send(queue, "one")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 import subprocess
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
@@ -20,6 +21,7 @@ from deploy.cluster.ports import free_ports
 from tests.integration.certificates import make_certificate, tls_flags
 from tests.integration.process import ROOT, Served, serving
 from tests.needs import needs
+from tests.unit.deploy.test_monitoring import FIRST_SCREEN, LINES_MAX, PANELS
 from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
@@ -147,6 +149,35 @@ def test_the_alerts_on_age_fire_for_failing_and_held_messages(tmp_path: Path) ->
             eventually(lambda: firing() == {"failing": 2, "held": 2, "head.fifo": 2}, explain=firing)
             server.call("PurgeQueue", QueueUrl=held)
             eventually(lambda: firing() == {"failing": 2, "head.fifo": 2}, explain=firing)
+
+
+def draw(prom: Prometheus, panel: dict[str, Any]) -> list[dict[str, Any]]:
+    """Returns the series that Grafana would get for a panel, with all queues and nodes chosen."""
+    series, now_s = [], time.time()
+    for target in panel["targets"]:
+        query = re.sub(r"\$(queue|instance)", ".*", target["expr"])
+        query = query.replace("$__rate_interval", "5s").replace("$__range", "60s")
+        span = {} if target.get("instant") else {"start": str(now_s - 60), "end": str(now_s), "step": "1"}
+        series += prom.ask("query_range" if span else "query", query=query, **span)["result"]
+    return series
+
+
+@pytest.mark.extended
+@needs("prometheus")
+def test_the_dashboard_shows_one_server_with_many_queues(tmp_path: Path) -> None:
+    with serving("--data-dir", str(tmp_path / "cqs")) as server:
+        fill(server)
+        for number in range(30):
+            url = server.call("CreateQueue", QueueName=f"queue-{number}")["QueueUrl"]
+            server.call("SendMessage", QueueUrl=url, MessageBody="job")
+        with prometheus(tmp_path, server.endpoint, is_hurried=True) as prom:
+            first = {panel["title"]: partial(draw, prom, panel) for panel in FIRST_SCREEN}
+            eventually(lambda: "CqsDeadLetters" in {one["metric"]["alertname"] for one in first["Alerts"]()})
+
+            assert [title for title, ask in first.items() if not ask()] == ["All accounted for until", "Lost messages"]
+            assert [one["value"][1] for one in first["Status"]()] == ["2"]
+            assert [one["metric"]["queue"] for one in first["Worst queue"]()] == ["orders"]
+            assert [panel["title"] for panel in PANELS if len(draw(prom, panel)) > LINES_MAX] == []
 
 
 FACTS = {

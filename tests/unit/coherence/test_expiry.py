@@ -7,8 +7,10 @@ from collections.abc import Sequence
 
 import msgspec
 import pytest
+from structlog.testing import capture_logs
 
 from cqs.coherence.expiry import DELETED_AT_ONCE, SKEW_MS_MAX
+from cqs.coherence.expiry_log import NAMED_MAX
 from cqs.errors import CqsError, OutcomeUnknown, StoreUnavailable
 from cqs.queue import Queue
 from cqs.service import revisibility
@@ -63,6 +65,29 @@ async def test_what_could_not_be_deleted_is_not_told_to_have_expired() -> None:
         await bench.engine.coherence.expiry.delete(queue, [message.address])
 
     assert bench.listener.of("expired") == []
+
+
+async def test_expiry_is_logged_once_a_minute_in_a_bounded_number_of_lines() -> None:
+    bench = await make_bench()
+    expiry = bench.engine.coherence.expiry
+
+    async def expire(name: str, count: int) -> list[tuple[object, ...]]:
+        queue = await bench.create(name)
+        await bench.send(queue, *"m" * count)
+        with capture_logs() as logs:
+            await expiry.delete(queue, [message.address for message in await bench.stored(queue)])
+            await expiry.check()
+        return [(line["event"], line.get("queue") or line["other_queues"], line["messages"]) for line in logs]
+
+    assert await expire("cqs-workers", 1) == []
+    assert await expire("orders", 3) == [("messages_expired", "orders", 3)]
+    for number in range(NAMED_MAX + 4):
+        assert await expire(f"queue-{number}", 2) == []
+    bench.clock.advance_ms(MINUTE_MS)
+    lines = await expire("orders", 5)
+
+    assert len(lines) == NAMED_MAX + 1
+    assert (lines[0], lines[-1]) == (("messages_expired", "orders", 5), ("messages_expired", 5, 10))
 
 
 async def test_a_fill_by_a_node_whose_clock_jumped_deletes_nothing() -> None:

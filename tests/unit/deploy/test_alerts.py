@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import json
+import re
 import subprocess
+from collections.abc import Container, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
 import pytest
+import yaml
 
 from tests.needs import needs
 from tests.unit.deploy.test_monitoring import PROMETHEUS, alerts
@@ -452,7 +455,87 @@ LONG_CASES = {
         evaluated_every="20m",
     ),
 }
-ALL_CASES = [*CASES.items(), *LONG_CASES.items()]
+
+
+def build_first_scrapes(counter: str, label: str, more: str = "") -> Case:
+    """A case with one node for each way in which 100 events can precede a scrape. `label` names the node in alerts."""
+    always, long_ago, anew = "1x60", "-9999x60", "-9999x29 1790x30"
+    nodes = {  # The counter, when the node was scraped, and when its counters began.
+        "first start": ("_x30 100x30", "_x30 1x30", "_x30 1790x30"),
+        "long outage": ("0x4 stale _x24 100x30", "1x4 stale _x24 1x30", "-9999x4 stale _x24 1790x30"),
+        "reset to the same": ("100x60", always, anew),
+        "reset to more": ("95x29 100x30", always, anew),
+        "new series": ("_x30 100x30", always, long_ago),
+        "new series of an older release": ("_x30 100x30", always, "_"),
+        "while not scraped": ("0x4 _x25 100x30", "1x4 _x25 1x30", "-9999x4 _x25 -9999x30"),
+        "quiet: new target": ("_x30 100x30", "_x30 1x30", "_x30 -9999x30"),
+        "quiet: Prometheus restarted": ("100x4 _x25 100x30", "1x4 _x25 1x30", "-9999x4 _x25 -9999x30"),
+        "quiet: missed a scrape": ("100x16 stale 100x42", "1x16 stale 1x42", "-9999x16 stale -9999x42"),
+        "quiet: reset to 0": ("100x29 0x30", always, anew),
+    }
+    if "dead_lettered" in counter:
+        del nodes["while not scraped"]  # Nothing says that they were moved within ten minutes.
+    series = {}
+    for name, (counts, scraped, began) in nodes.items():
+        node, own = f'job="cqs", instance="{name}"', "" if label == "instance" else f'{label}="{name}", '
+        series[f"{counter}{{{node}, {own}{more}}}"] = counts
+        series[f"cqs_build_info{{{node}}}"] = scraped
+        series[f"cqs_counters_start_timestamp_seconds{{{node}}}"] = began
+    firing = [f'{label}="{name}"' for name in nodes if not name.startswith("quiet")]
+    return Case(series, {29: [], 30: firing, 33: firing, 47: [], 60: []})
+
+
+MORE_CASES = [
+    ("CqsMessagesExpired", build_first_scrapes("cqs_messages_expired_total", "queue")),
+    ("CqsDeadLettersGrow", build_first_scrapes("cqs_messages_dead_lettered_total", "queue")),
+    ("CqsTopicDropsCopies", build_first_scrapes("cqs_topic_copies_total", "topic", 'outcome="dropped"')),
+    ("CqsJournalIncomplete", build_first_scrapes("cqs_journal_missing_events_total", "instance")),
+    (
+        "CqsTakeoversFrequent",
+        Case(
+            {
+                'cqs_takeovers_total{job="read late", instance="a"}': "0x9 57x20",
+                'cqs_takeovers_total{job="restored", instance="a"}': "57x9 40x20",
+                **{f'cqs_takeovers_total{{job="replaced", instance="{n}"}}': f"_x{n} {n} stale" for n in range(1, 13)},
+            },
+            {12: ['job="replaced"'], 20: []},
+        ),
+    ),
+    (
+        "CqsOldestMessageOld",
+        Case(
+            {
+                f'cqs_{metric}{{queue="{queue}"}}': values
+                for queue, own in {
+                    "scheduled": ("0x4 7200x40", "500x45", "2x45"),
+                    "stuck": ("3000+60x45", "500x45", "2x45"),
+                    "behind": ("7200x45", "500x45", "9000x45"),
+                }.items()
+                for metric, values in zip(
+                    ("oldest_message_age_seconds", "messages_delayed", "messages_visible"), own, strict=True
+                )
+            },
+            {21: ['queue="behind"'], 45: ['queue="behind"', 'queue="stuck"']},
+        ),
+    ),
+    # These rules are about trouble that goes on, so it does not matter where a counter begins.
+    *(
+        (name, Case({series: "_x10 100+100x20", **others}, {9: [], 30: [labels]}))
+        for name, series, others, labels in [
+            ("CqsStoreErrors", 'cqs_store_errors_total{instance="a"}', {}, 'instance="a"'),
+            ("CqsCacheErrors", 'cqs_cache_errors_total{instance="a"}', {}, 'instance="a"'),
+            ("CqsServedFromStore", 'cqs_messages_from_store_total{instance="a"}', {}, 'instance="a"'),
+            ("CqsRequestsFail", 'cqs_requests_total{instance="a", code="ServiceUnavailable"}', {}, 'instance="a"'),
+            (
+                "CqsCallsShed",
+                'cqs_calls_shed_total{instance="a"}',
+                {'cqs_requests_total{instance="a"}': "_x10 100+100x20"},
+                'instance="a"',
+            ),
+        ]
+    ),
+]
+ALL_CASES = [*CASES.items(), *LONG_CASES.items(), *MORE_CASES]
 
 
 def test_every_alert_has_a_case_in_which_it_fires_and_ends() -> None:
@@ -481,10 +564,27 @@ def build_test(name: str, case: Case) -> dict[str, object]:
 @needs("promtool")
 @pytest.mark.parametrize("interval", sorted({case.evaluated_every for _, case in ALL_CASES}))
 def test_alerts_fire_and_end_as_their_cases_say(tmp_path: Path, interval: str) -> None:
-    tests = [build_test(name, case) for name, case in ALL_CASES if case.evaluated_every == interval]
-    path, rules = tmp_path / "tests.json", [str(PROMETHEUS / "alerts.yml")]
-    path.write_text(json.dumps({"rule_files": rules, "evaluation_interval": interval, "tests": tests}))
+    expressions = dict(alerts())
+    tests = [
+        ({name, *re.findall(r"Cqs\w+", expressions[name])}, build_test(name, case))
+        for name, case in ALL_CASES
+        if case.evaluated_every == interval
+    ]
+    check_rules(tmp_path, tests, interval)
 
-    done = subprocess.run(["promtool", "test", "rules", path], capture_output=True, text=True, timeout=300)
+
+def check_rules(folder: Path, tests: Sequence[tuple[Container[str], object]], interval: str = "1m") -> None:
+    """Runs each test with only the named rules, since evaluating all of them takes many times as long."""
+    (group,) = yaml.safe_load((PROMETHEUS / "alerts.yml").read_text())["groups"]
+    paths = []
+    for number, (names, test) in enumerate(tests):
+        rules, path = folder / f"rules-{number}.json", folder / f"test-{number}.json"
+        rules.write_text(
+            json.dumps({"groups": [group | {"rules": [one for one in group["rules"] if one["alert"] in names]}]})
+        )
+        path.write_text(json.dumps({"rule_files": [str(rules)], "evaluation_interval": interval, "tests": [test]}))
+        paths.append(path)
+
+    done = subprocess.run(["promtool", "test", "rules", *paths], capture_output=True, text=True, timeout=300)
 
     assert done.returncode == 0, done.stdout + done.stderr

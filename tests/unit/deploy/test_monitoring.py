@@ -6,6 +6,7 @@ import json
 import re
 import subprocess
 from collections.abc import Iterator
+from typing import Any
 
 import pytest
 
@@ -47,13 +48,13 @@ AUDITED = {
 }
 """The streaming audit's gauges, with their labels."""
 FOREIGN |= {*AUDITED, "ALERTS"}
-ADDED = {"instance", "job", "le", "alertname"}
-"""Labels that Prometheus itself or histograms add."""
+ADDED = {"instance", "job", "le", "worker", "alertname", "alertstate", "severity"}
+"""Labels that Prometheus itself, histograms or several workers add."""
 _WORD = re.compile(r"[a-zA-Z_:][a-zA-Z0-9_:]*")
 _NOT_METRICS = {
     "sum", "min", "max", "count", "rate", "delta", "increase", "topk", "histogram_quantile", "last_over_time",
     "absent", "quantile_over_time", "max_over_time", "predict_linear", "by", "on", "and", "or", "unless", "time",
-    "abs", "min_over_time",
+    "abs", "min_over_time", "bottomk", "sort_desc", "vector", "end",
 }  # fmt: skip
 
 
@@ -63,12 +64,18 @@ def alerts() -> list[tuple[str, str]]:
     return re.findall(r"- alert: (\w+)\n +expr: >-\n +(.+(?:\n {10}.+)*)\n", text)
 
 
+DASHBOARD = json.loads((GRAFANA / "cqs.json").read_text())
+ROWS = [panel for panel in DASHBOARD["panels"] if panel["type"] == "row"]
+FIRST_SCREEN = [panel for panel in DASHBOARD["panels"] if panel["type"] != "row"]
+PANELS = [*FIRST_SCREEN, *(panel for row in ROWS for panel in row["panels"])]
+LINES_MAX = 20
+
+
 def panels() -> Iterator[tuple[str, str]]:
     """Title and expression of every target of every panel."""
-    for path in sorted(GRAFANA.glob("*.json")):
-        for panel in json.loads(path.read_text())["panels"]:
-            for target in panel.get("targets", []):
-                yield panel["title"], target["expr"]
+    for panel in PANELS:
+        for target in panel["targets"]:
+            yield panel["title"], target["expr"]
 
 
 EXPRESSIONS = [*alerts(), *panels()]
@@ -102,6 +109,7 @@ def test_every_metric_exists(where: str, expression: str) -> None:
 def test_every_label_exists(where: str, expression: str) -> None:
     metrics: list[Metric] = [SERIES[name] for name in metrics_of(expression) if name in SERIES]
     known = ADDED | {label for metric in metrics for label in metric.labels}
+    known |= {"queue", "topic"} if "ALERTS" in metrics_of(expression) else set()
     known |= {label for name in metrics_of(expression) for label in AUDITED.get(name, ())}
 
     assert labels_of(expression) - known == set()
@@ -117,7 +125,7 @@ def test_dashboard_shows_nearly_everything() -> None:
         "cqs_purges_total",
         "cqs_retention_seconds",
         "cqs_leader",
-        "cqs_build_info",
+        "cqs_counters_start_timestamp_seconds",
         "cqs_unresolved_names",
         "cqs_backup_age_seconds",
         "cqs_repair_age_seconds",
@@ -127,24 +135,41 @@ def test_dashboard_shows_nearly_everything() -> None:
 
 
 def test_dashboard_can_be_imported_anywhere() -> None:
-    (path,) = GRAFANA.glob("*.json")
-    dashboard = json.loads(path.read_text())
-    sources = {json.dumps(panel["datasource"]) for panel in dashboard["panels"] if "datasource" in panel}
+    assert "id" not in DASHBOARD and DASHBOARD["uid"] == "cqs"
+    assert {json.dumps(panel["datasource"]) for panel in PANELS} == {'{"type": "prometheus", "uid": "${datasource}"}'}
 
-    assert "id" not in dashboard
-    assert sources == {'{"type": "prometheus", "uid": "${datasource}"}'}
-    assert [one["title"] for one in dashboard["panels"] if one["type"] == "row"][:3] == ["Overview", "Queue", "Node"]
+
+def test_the_dashboard_opens_with_one_screen_and_folds_the_rest() -> None:
+    titles = {panel["title"] for panel in FIRST_SCREEN}
+
+    assert titles >= {"Status", "Alerts", "Worst queue", "All accounted for until"}
+    assert max(panel["gridPos"]["y"] + panel["gridPos"]["h"] for panel in FIRST_SCREEN) <= 20
+    assert [row["title"] for row in ROWS if not row["collapsed"]] == ["Overview"]
+
+
+def count_lines_max(target: dict[str, Any]) -> float:
+    """Without `@ end()`, topk would choose anew at each point of a chart, and so draw any number of lines."""
+    if "{{" not in target.get("legendFormat", ""):
+        return 1
+    chosen = re.search(r" and (?:top|bottom)k\((\d+), .*@ end\(\)", target["expr"])
+    return int(chosen[1]) if chosen else float("inf")
+
+
+def test_no_chart_has_more_lines_than_can_be_read() -> None:
+    charts = [panel for panel in PANELS if panel["type"] == "timeseries"]
+
+    assert [one["title"] for one in charts if sum(map(count_lines_max, one["targets"])) > LINES_MAX] == []
 
 
 def test_panels_do_not_overlap() -> None:
-    (path,) = GRAFANA.glob("*.json")
-    taken: dict[tuple[int, int], str] = {}
-    for panel in json.loads(path.read_text())["panels"]:
-        place = panel["gridPos"]
-        for x in range(place["x"], place["x"] + place["w"]):
-            for y in range(place["y"], place["y"] + place["h"]):
-                assert taken.setdefault((x, y), panel["title"]) == panel["title"]
-                assert x < 24
+    for shown in (DASHBOARD["panels"], *(row["panels"] for row in ROWS)):
+        taken: dict[tuple[int, int], str] = {}
+        for panel in shown:
+            place = panel["gridPos"]
+            for x in range(place["x"], place["x"] + place["w"]):
+                for y in range(place["y"], place["y"] + place["h"]):
+                    assert taken.setdefault((x, y), panel["title"]) == panel["title"]
+                    assert x < 24
 
 
 def test_every_alert_says_how_bad_it_is_and_what_to_do() -> None:
