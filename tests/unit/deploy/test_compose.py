@@ -66,7 +66,7 @@ def test_servers_of_a_pair_share_a_database_and_haproxy_knows_both(services):
         set(re.findall(r'(?:bind|server \w) "\$(\w+)"', (COMPOSE.parent / "pair" / "haproxy.cfg").read_text()))
         == given.keys()
     )
-    assert "postgres" in re.search(r"/source\[(.*)\]", (COMPOSE / "Dockerfile").read_text())[1].split(",")
+    assert "postgres" in re.search(r"/package\)\[(.*)\]", (COMPOSE / "Dockerfile").read_text())[1].split(",")
 
 
 @in_pair
