@@ -23,7 +23,7 @@ from cqs.auth.policy.identity import SHORT_FORMS, compose
 from cqs.errors import ConfigError, IdentityError, UnreadableText
 from cqs.identity import Role
 from cqs.util.private_file import is_private
-from cqs.util.text import decode_text
+from cqs.util.text import decode_text, read_bytes
 from cqs.util.toml import parse_toml
 
 
@@ -95,7 +95,7 @@ def read_file(path: Path) -> Declared:
             raise ConfigError(
                 f"users_file: {path} holds secrets and others may read or change it; run `chmod 600 {path}`"
             )
-        text = path.read_bytes()
+        text = read_bytes(path)
     except OSError as error:
         raise ConfigError(f"users_file: {path} can't be read: {error.strerror}") from error
     return read(text, f"users_file: {path}")

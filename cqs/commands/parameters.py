@@ -15,10 +15,13 @@ from cqs.errors import InvalidParameterValue
 from cqs.options.kinds import SECONDS
 from cqs.options.table import ATTRIBUTES
 from cqs.util.json_syntax import check_policies, find_mistake
-from cqs.util.text import decode_text, read_lines, read_text
+from cqs.util.text import BYTES_MAX, decode_text, read_all, read_lines, read_text
 
 STDIN, STDIN_NAME = "-", "standard input"
 ATTRIBUTE_HELP = "For example VisibilityTimeout=5m, Policy=file://policy.json, or Policy=- for standard input."
+MESSAGE_BYTES_MAX = 8 << 20
+"""The most that is read for one message. It leaves room for the largest in JSON's escapes, which take six bytes."""
+WORDS_MAX = 1_000_000
 _FILE = "file://"
 _DURATION = values.duration(0, sys.maxsize)
 _IN_SECONDS = [name for name, one in ATTRIBUTES.items() if one.kind.unit == SECONDS]
@@ -51,9 +54,9 @@ def pairs(parameter: str, given: Sequence[str]) -> dict[str, str]:
     return dict((text.partition("=")[0], text.partition("=")[2]) for text in given)
 
 
-def read_attributes(given: Sequence[str]) -> dict[str, str]:
+def read_attributes(given: Sequence[str], parameter: str = "--attribute") -> dict[str, str]:
     """Parses `--attribute` options. A value `file://PATH` stands for that file's text, without its last line end."""
-    return {name: _read_value(value) for name, value in pairs("--attribute", given).items()}
+    return {name: _read_value(value) for name, value in pairs(parameter, given).items()}
 
 
 def read_queue_attributes(given: Sequence[str]) -> dict[str, str]:
@@ -90,7 +93,7 @@ def read_document(given: str) -> str:
     before it, which counts in the position of the mistake."""
     if given != STDIN:
         return _read_value(given)
-    text = decode_text(sys.stdin.buffer.read(), STDIN_NAME).rstrip()
+    text = read_stdin().rstrip()
     return text if text.lstrip().startswith("{") and find_mistake(text) else text.lstrip()
 
 
@@ -99,11 +102,21 @@ def read_body(given: str | None) -> str:
     its byte order mark and line ends."""
     if given is not None and given != STDIN:
         return given
-    data = sys.stdin.buffer.read()
+    data = read_all(sys.stdin.buffer, STDIN_NAME, MESSAGE_BYTES_MAX)
     try:
         return data.decode()
     except UnicodeDecodeError:
         return decode_text(data, STDIN_NAME)
+
+
+def read_stdin(bytes_max: int = BYTES_MAX) -> str:
+    """Returns the text of standard input. Raises OSError if it is larger than `bytes_max`."""
+    return decode_text(read_all(sys.stdin.buffer, STDIN_NAME, bytes_max), STDIN_NAME)
+
+
+def read_secret() -> str:
+    """Returns the first line of standard input, without its end."""
+    return next(read_lines(sys.stdin.buffer, STDIN_NAME), "").rstrip("\r")
 
 
 def _read_value(value: str) -> str:
@@ -120,5 +133,8 @@ def read_words(given: Sequence[str]) -> list[str]:
     """Returns the given ids or handles; `-` stands for those on standard input, separated by spaces or lines."""
     words = [word for word in given if word != STDIN]
     if STDIN in given:
-        words += [word for line in read_lines(sys.stdin.buffer, STDIN_NAME) for word in line.split()]
+        piped = read_stdin().split(maxsplit=WORDS_MAX)
+        if len(piped) > WORDS_MAX:
+            raise InvalidParameterValue(f"{STDIN_NAME} has more than {WORDS_MAX:,} ids or handles; give them in parts")
+        words += piped
     return words

@@ -10,6 +10,7 @@ from pathlib import Path
 from cqs.config.settings import Backends
 from cqs.config.values import with_home
 from cqs.errors import ConfigError
+from cqs.util.text import read_bytes
 from cqs.util.tls import build_client_context
 
 
@@ -51,7 +52,7 @@ def find_pair(cert: str, key: str, prefix: str) -> tuple[Path, Path] | None:
 def load_chain(context: ssl.SSLContext, cert: Path, key: Path, prefix: str) -> None:
     for name, path in ((f"{prefix}_cert", cert), (f"{prefix}_key", key)):
         try:
-            path.read_bytes()
+            read_bytes(path)
         except OSError as error:
             raise ConfigError(f"{name}: file {path} can't be read: {error.strerror}") from error
     try:

@@ -13,6 +13,8 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import NamedTuple
 
+from cqs.util.text import read_bytes
+
 _URL = re.compile(r"https?://([\w.-]+|\[[0-9A-Fa-f:]+\])(:(?P<port>\d{1,5}))?(/[\w./-]*)?", re.ASCII)
 _PROXY = re.compile(r"(https?://)?([^\s/?#]*@)?([\w.-]+|\[[0-9A-Fa-f:]+\])(:\d+)?/?")
 _CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----")
@@ -60,7 +62,7 @@ def read_settings(bucket: str, environ: Mapping[str, str]) -> BucketSettings:
     warnings = [*_find_incomplete_sources(environ), *_find_unused(bucket, endpoint, environ)]
     if path := environ.get("AWS_CA_BUNDLE"):
         try:
-            pem = "\n".join(_CERTIFICATE.findall(Path(path).expanduser().read_text("ascii", "ignore")))
+            pem = "\n".join(_CERTIFICATE.findall(read_bytes(Path(path).expanduser()).decode("ascii", "ignore")))
             ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=pem)
             options["root_certificate"] = pem
         except (ssl.SSLError, ValueError):

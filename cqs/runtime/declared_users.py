@@ -26,6 +26,7 @@ from cqs.service.engine import Engine
 from cqs.util.aio import wait_for_any
 from cqs.util.failures import report_progress
 from cqs.util.loops import DONE, Loop, Pause
+from cqs.util.text import read_bytes
 
 RETRY_S = 5.0
 APPLY_S_MAX = 600.0
@@ -114,7 +115,7 @@ class Reloader:
         which is valid and would remove every user."""
         path = with_home(self.config.security.users_file)
         with suppress(OSError):  # `apply` reports it.
-            if path.read_bytes().strip():
+            if read_bytes(path).strip():
                 self._has_had_content = True
             elif self._has_had_content:
                 raise ConfigError(f"users_file: {path} is empty now; to declare no user, write `user = []`")

@@ -27,6 +27,7 @@ from cqs.config.tls_files import find_pair, load_chain
 from cqs.errors import ConfigError
 from cqs.runtime.mounted_files import POLL_S, MountedFiles
 from cqs.util.loops import DONE, Loop, Pause
+from cqs.util.text import read_bytes
 
 _DAY_S = 86_400
 _SKEW_S = 300
@@ -114,7 +115,7 @@ class Certificate:
 def _read_first(chain: Path) -> bytes:
     """Returns the first certificate of a PEM file, as DER. Raises ConfigError."""
     try:
-        found = _PEM.findall(chain.read_bytes())
+        found = _PEM.findall(read_bytes(chain))
     except OSError as error:
         raise ConfigError(f"tls_cert: file {chain} can't be read: {error.strerror}") from error
     return base64.b64decode(found[0]) if found else b""

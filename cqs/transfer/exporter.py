@@ -39,6 +39,7 @@ from cqs.transfer.listing import Lister
 from cqs.transfer.pool_calls import read_own_limits
 from cqs.transfer.topic_calls import Listed, describe_topic, is_without_topics, list_subscriptions, list_topics
 from cqs.util.plural import counted
+from cqs.util.text import BYTES_MAX
 
 
 class AmbiguousQueue(CqsError):
@@ -92,6 +93,8 @@ class Exporter:
 
         def add(*lines: Line) -> None:
             for text in map(encode_line, lines):
+                if len(text) > BYTES_MAX:
+                    self.warn(f"`cqs import` will refuse a line of over {BYTES_MAX >> 20} MiB: {text[:100].decode()}…")
                 file.write(text)
                 checksum.update(normalize(text))
 

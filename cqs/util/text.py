@@ -2,11 +2,14 @@
 
 UTF-8 and UTF-16 are read, with or without a byte order mark, and CRLF is read as LF. Anything else raises
 `UnreadableText`: other encodings can't be told apart, and a wrong guess would store wrong text.
+
+Every read is bounded, so that a wrong file or an endless pipe is refused before it fills the memory.
 """
 
 from __future__ import annotations
 
 import codecs
+import errno
 from collections.abc import Iterator
 from io import BufferedIOBase, BytesIO
 from pathlib import Path
@@ -14,15 +17,35 @@ from typing import IO
 
 from cqs.errors import UnreadableText
 
+BYTES_MAX = 64 << 20
+"""The most that is read of a user's file, or of one line of a file that is read line by line."""
+_TOO_LONG_ADVICE = "Check that this is the right input"
 _CHUNK_BYTES = 1 << 16
 _HEAD_BYTES = 4
 _BOM = "\ufeff"
 _GZIP_MAGIC = b"\x1f\x8b"
 
 
+def read_all(source: IO[bytes], name: str, bytes_max: int = BYTES_MAX) -> bytes:
+    """Returns the rest of the source. Raises OSError, with `name` as its file name, as soon as that is more than
+    `bytes_max`."""
+    read, data = getattr(source, "read1", source.read), BytesIO()
+    while chunk := read(_CHUNK_BYTES):
+        if data.tell() + len(chunk) > bytes_max:
+            raise OSError(errno.EFBIG, f"it is larger than the limit of {_format_size(bytes_max)}", name)
+        data.write(chunk)
+    return data.getvalue()
+
+
+def read_bytes(path: Path) -> bytes:
+    """Returns the file's content. Raises OSError if the file can't be read, or is larger than BYTES_MAX."""
+    with path.open("rb") as file:
+        return read_all(file, str(path))
+
+
 def read_text(path: Path) -> str:
-    """Returns the file's text. Raises OSError if the file can't be read."""
-    return decode_text(path.read_bytes(), str(path))
+    """Returns the file's text. Raises as `read_bytes` does."""
+    return decode_text(read_bytes(path), str(path))
 
 
 def decode_text(data: bytes, name: str) -> str:
@@ -36,28 +59,39 @@ def normalize_line_ends(text: str) -> str:
     return text.replace("\r\n", "\n").replace("\r", "\n")
 
 
-def read_lines(source: IO[bytes] | BufferedIOBase, name: str) -> Iterator[str]:
-    """Yields each line, without its end, as soon as it has arrived. Every line before an unreadable one is yielded.
-    LF and CRLF end a line. A lone CR is content, unless the text has no LF at all: then it ends lines, which are
-    yielded only at the text's end."""
+def read_lines(source: IO[bytes] | BufferedIOBase, name: str, bytes_max: int = BYTES_MAX) -> Iterator[str]:
+    """Yields each line, without its end, as soon as it has arrived. Raises UnreadableText, after the lines before it,
+    for one that can't be decoded or has more than `bytes_max` characters.
+
+    LF and CRLF end a line. A lone CR is content, unless the text has no LF at all, or none within that limit: then it
+    ends lines, which are yielded only once that is known."""
     begun: list[str] = []
-    has_lf = False
+    size, number, separator = 0, 1, "\n"
     for text in _decode(source, name):
-        *ended, rest = text.split("\n")
-        for end in ended:
-            yield "".join([*begun, end]).removesuffix("\r")
-            begun, has_lf = [], True
-        begun.append(rest)
+        if number == 1 and size <= bytes_max < size + len(text) and "\n" not in text:
+            text, begun, size, separator = "".join([*begun, text]), [], 0, "\r"
+        for index, part in enumerate(text.split(separator)):
+            if index:
+                yield "".join(begun).removesuffix("\r")
+                begun, size, number = [], 0, number + 1
+            begun.append(part)
+            size += len(part)
+            if size > bytes_max:
+                raise UnreadableText(name, number, f"it is longer than {_format_size(bytes_max)}", _TOO_LONG_ADVICE)
     if last := "".join(begun):
         last = last.removesuffix("\r")
-        yield from [last] if has_lf else last.split("\r")
+        yield from [last] if number > 1 else last.split("\r")
+
+
+def _format_size(size: int) -> str:
+    return f"{size / (1 << 20):g} MiB"
 
 
 def _decode(source: IO[bytes] | BufferedIOBase, name: str) -> Iterator[str]:
     """Yields the text in pieces, up to the first byte that can't be decoded."""
     read = getattr(source, "read1", source.read)  # returns what a pipe has, without waiting for more
     chunk: bytes = read(_CHUNK_BYTES)
-    while 0 < len(chunk) < _HEAD_BYTES and not chunk.endswith(b"\n") and (more := read(_CHUNK_BYTES)):
+    while 0 < len(chunk) < _HEAD_BYTES and b"\n" not in chunk and (more := read(_CHUNK_BYTES)):
         chunk += more
     encoding = _detect_encoding(chunk, name)
     decoder = codecs.getincrementaldecoder(encoding)()

@@ -20,6 +20,7 @@ from socketserver import ThreadingTCPServer
 
 from py4j.protocol import Py4JError
 
+from cqs.util.text import read_bytes
 from spark_jobs.common import files
 from spark_jobs.common.errors import JobError
 from spark_jobs.stream.figures import FIGURES, METRICS, format_gauges
@@ -53,7 +54,7 @@ def serve_figures(output: str, host: str, port: int) -> Iterator[int]:
 def _read_token() -> bytes:
     if not (path := os.environ.get("CQS_METRICS_TOKEN_FILE")):
         return os.fsencode(os.environ.get("CQS_METRICS_TOKEN", ""))
-    if not (token := Path(path).read_bytes().strip()):
+    if not (token := read_bytes(Path(path)).strip()):
         raise JobError(f"{path}, which CQS_METRICS_TOKEN_FILE names, is empty.")
     return token
 

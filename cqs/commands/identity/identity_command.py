@@ -16,6 +16,7 @@ from typing import Any
 import click
 
 from cqs.commands.identity.target import Target, choose_target
+from cqs.commands.parameters import read_secret
 from cqs.commands.server_command import NOT_FOUND, list_last, table
 from cqs.errors import NoSuchIdentity
 from cqs.util.terminal import escape_text
@@ -107,6 +108,7 @@ def confirmed_password(is_from_input: bool) -> str:
         if not (password := sys.stdin.readline().rstrip("\r\n")):
             click.echo("cqs: standard input has no password, so the user will have none, and can't log in", err=True)
         return password
+        return read_secret()
     if not _is_terminal():
         raise click.UsageError("there is no terminal to ask for a password; say --password-stdin and pipe it in")
     return str(click.prompt("Password", hide_input=True, confirmation_prompt=True, err=True))

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import sys
-
 import click
 
 from cqs.commands.group import AliasedGroup
 from cqs.commands.identity.identity_command import WHERE, IdentitySession, cells, identity_command, moment
+from cqs.commands.parameters import read_secret
 from cqs.commands.server_command import confirmed
 from cqs.shapes import identities as shapes
 from cqs.shapes.shape import Output
@@ -29,7 +28,7 @@ def command() -> None:
 )
 def add(session: IdentitySession, user: str, key_id: str, is_from_input: bool) -> None:
     """Standard output holds two lines for an environment file, and nothing else."""
-    secret = sys.stdin.readline().rstrip("\r\n") if is_from_input else ""
+    secret = read_secret() if is_from_input else ""
     if is_from_input and not secret:
         raise click.UsageError("--secret-stdin: there is no secret on standard input")
     new = session.call(shapes.AddKeyRequest(user_name=user, key_id=key_id, secret=secret), shapes.AddKeyResult)

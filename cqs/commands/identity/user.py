@@ -25,7 +25,7 @@ from cqs.identity import Role
 from cqs.shapes import identities as shapes
 from cqs.shapes.shape import Output, Shape
 from cqs.util.terminal import escape_text
-from cqs.util.text import decode_text
+from cqs.util.text import decode_text, read_all
 
 
 class _RoleName(click.Choice[str]):
@@ -51,7 +51,7 @@ def _policy_options(function: Change) -> Change:
 
 
 def _compose(files: tuple[BinaryIO, ...], names: dict[str, tuple[str, ...]]) -> str:
-    return compose([decode_text(file.read(), "--policy") for file in files], names)
+    return compose([decode_text(read_all(file, "--policy"), "--policy") for file in files], names)
 
 
 @click.group(cls=AliasedGroup, help=f"Users, who log in to the console and whose access keys sign requests.\n\n{WHERE}")

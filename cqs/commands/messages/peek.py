@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from textwrap import indent
 from typing import Any
 
 import click
 
 from cqs.client import Client
+from cqs.commands.no_effect import warn_of_no_effect
 from cqs.commands.server_command import Session, server_command, table
 from cqs.dead_letter_reason import Failure, parse_failure
 from cqs.jobs.job_body import read_task
@@ -25,7 +26,9 @@ _TITLES, _JOB_TITLES = ("message id", "group", "received", "bytes", "body"), ("t
 @click.option("--state", type=click.Choice(["ready", "in_flight", "delayed"]), default="ready", show_default=True)
 @click.option("--contains", metavar="TEXT", help="Only bodies that contain this text, ignoring case.")
 @click.option("--group", metavar="ID", help="Only this message group.")
-@click.option("-a", "--attribute", metavar="NAME[=VALUE]", help="Only messages with this attribute.")
+@click.option(
+    "-a", "--attribute", "attributes", multiple=True, metavar="NAME[=VALUE]", help="Only messages with this attribute."
+)
 @click.option("--scan-limit", type=int, metavar="N", help="Messages that one call to the server looks at.")
 @click.option("--id", "message_id", metavar="ID", help="Only this message, whatever its state.")
 @click.option("--traceback", is_flag=True, help="Also print each whole reason and traceback, as --id does.")
@@ -36,7 +39,7 @@ def command(
     state: str,
     contains: str | None,
     group: str | None,
-    attribute: str | None,
+    attributes: Sequence[str],
     scan_limit: int | None,
     message_id: str | None,
     traceback: bool,
@@ -44,9 +47,18 @@ def command(
     """Show messages without receiving them: nothing is hidden or counted."""
     client = session.client
     url = client.queue_url(queue)
+    if session.is_json:
+        warn_of_no_effect("with -o json, which always has whole reasons and tracebacks", "traceback")
     if message_id is not None:
+        warn_of_no_effect("with --id", "count", "state", "contains", "group", "attributes", "scan_limit")
         _show(session, [client.call("GetMessage", QueueUrl=url, MessageId=message_id)["Message"]], is_detailed=True)
         return
+    *earlier, attribute = attributes or (None,)
+    session.warn(*(f"--attribute {one} has no effect: only the last one is used" for one in earlier))
+    wanted = {"contains": contains, "group": group, "attributes": attribute}
+    warn_of_no_effect("when empty", *(option for option, text in wanted.items() if text == ""))
+    if not any(wanted.values()):
+        warn_of_no_effect("without --contains, --group or --attribute", "scan_limit")
     name, equals, value = (attribute or "").partition("=")
     filters = {
         "State": state,

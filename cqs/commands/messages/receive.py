@@ -8,10 +8,12 @@ import click
 
 from cqs.client import CallFailed
 from cqs.clock import SystemClock
+from cqs.commands.messages.tags import read_tags
+from cqs.commands.no_effect import warn_of_no_effect
 from cqs.commands.parameters import Seconds
 from cqs.commands.server_command import Session, server_command
 from cqs.limits import RECEIVE_COUNT_MAX, WAIT_S_MAX
-from cqs.options.table import is_tagged_paused
+from cqs.options.table import DELIVERY, is_tagged_paused
 from cqs.util.terminal import escape_text
 
 
@@ -39,6 +41,8 @@ def command(
         raise click.UsageError("--pop deletes at once; give it without --delete and --visibility.")
     client = session.client
     url = client.queue_url(queue)
+    if visibility is not None and (read_tags(client, url) or {}).get(DELIVERY.name) == "single":
+        warn_of_no_effect("on a queue with single delivery, which deletes what is received", "visibility")
     messages = client.call(
         "PopMessages" if is_pop else "ReceiveMessage",
         wait_s=wait,

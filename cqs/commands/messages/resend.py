@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Sequence
 
 import click
 
-from cqs.commands.parameters import STDIN, STDIN_NAME, Seconds, read_words
+from cqs.commands.no_effect import warn_of_no_effect
+from cqs.commands.parameters import MESSAGE_BYTES_MAX, STDIN, Seconds, read_stdin, read_words
 from cqs.commands.server_command import Session, server_command
-from cqs.util.text import decode_text
 
 
 @server_command
@@ -33,10 +32,12 @@ def command(
     if body == STDIN:
         if STDIN in message_ids:
             raise click.UsageError("standard input can hold the body or the ids, not both")
-        body = decode_text(sys.stdin.buffer.read(), STDIN_NAME)
+        body = read_stdin(MESSAGE_BYTES_MAX)
     client = session.client
     url = client.queue_url(queue)
     to = None if target is None else client.queue_url(target)
+    if delay == 0 and (to or url).endswith(".fifo"):
+        warn_of_no_effect("on a FIFO queue, which has one delay for all messages", "delay")
     for message_id in read_words(message_ids):
         answer = client.call(
             "ResendMessage",

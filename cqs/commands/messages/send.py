@@ -3,23 +3,31 @@
 from __future__ import annotations
 
 import sys
-from base64 import b64encode
-from collections import deque
-from collections.abc import Iterator, Mapping, Sequence
-from typing import IO, Any
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from functools import cached_property
+from hashlib import sha256
+from typing import Any
 
 import click
+from msgspec.structs import replace
 
+from cqs import limits
 from cqs.client import CallFailed
+from cqs.commands.messages.line_sender import LineSender, to_members
+from cqs.commands.messages.tags import read_tags
+from cqs.commands.no_effect import warn_of_no_effect
 from cqs.commands.parameters import STDIN, STDIN_NAME, Seconds, read_attributes, read_body
 from cqs.commands.server_command import Session, server_command
-from cqs.errors import NO_DEDUP_ID, CqsError, InvalidParameterValue
-from cqs.message import Attribute
+from cqs.errors import NO_DEDUP_ID, InvalidParameterValue, SqsError
 from cqs.pool import DELIVER_AT
-from cqs.service.message_lines import Line, LineFormat, batch_lines, parse_lines
+from cqs.queue import Settings
+from cqs.service import message_rules
+from cqs.service.message_lines import Line, LineFormat, parse_attribute
+from cqs.service.message_rules import MessageInput
 from cqs.service.pools import rules as pool_rules
-from cqs.util.plural import counted
-from cqs.util.text import read_lines
+
+_POOL_ATTRIBUTES = (pool_rules.PRIORITY, pool_rules.KEY, pool_rules.KEY_UNTIL, pool_rules.SEND_BEFORE, DELIVER_AT)
 
 
 @server_command
@@ -42,7 +50,9 @@ from cqs.util.text import read_lines
 )
 @click.option("--delay", type=Seconds())
 @click.option("--group", metavar="ID", help="MessageGroupId.")
-@click.option("--dedup-id", metavar="ID", help="MessageDeduplicationId; with --lines, the line's number is appended.")
+@click.option(
+    "--dedup-id", metavar="ID", help="MessageDeduplicationId; with --lines, each line's is made of ID and its number."
+)
 def command(
     session: Session,
     queue: str,
@@ -56,7 +66,9 @@ def command(
 ) -> None:
     """Send BODY, or standard input if it is - or missing. Prints message ids.
 
-    If one of the --lines is invalid, nothing of a file is sent, whereas a pipe is sent up to that line.
+    If one of the --lines is invalid, nothing of a file is sent, whereas a pipe is sent up to that line. The lines of a
+    pipe are sent as they arrive, and Ctrl-C or SIGTERM still sends the whole lines that were read. A command that stops
+    early, also because the server fails or refuses a line, says which lines were sent.
     """
     if line_format and not lines:
         raise click.UsageError("--format is the format of --lines")
@@ -64,37 +76,42 @@ def command(
     source = sys.stdin.buffer
     if lines and not is_stdin:
         source = click.File("rb").convert(body or "", None, click.get_current_context())
-    attributes = {
-        name: {"DataType": pool_rules.infer_type(name, value), "StringValue": value}
+    attributes = tuple(
+        parse_attribute(name, pool_rules.infer_type(name, value), value)
         for name, value in read_attributes(attribute).items()
-    }
-    common: dict[str, Any] = {"DelaySeconds": delay, "MessageGroupId": group, "MessageAttributes": attributes or None}
+    )
+    options = MessageInput("", attributes, None if delay is None else delay * 1_000, group=group, dedup_id=dedup_id)
     url = session.client.queue_url(queue)
-    if url.endswith(".fifo") and not group and line_format != LineFormat.JSON:
+    target = _Target(session, url, options)
+    if target.is_fifo and not group and line_format != LineFormat.JSON:
         raise click.UsageError(f"{queue} is a FIFO queue: each message needs a --group")
+    if target.is_fifo and delay == 0:
+        warn_of_no_effect("on a FIFO queue, which has one delay for all messages", "delay")
+    if dedup_id == "" and (lines or not target.is_fifo):
+        warn_of_no_effect("when it is empty", "dedup_id")
     try:
         if lines:
-            name = STDIN_NAME if is_stdin else str(body)
-            _send_lines(session, url, _read_lines(source, name, LineFormat(line_format or "text")), common, dedup_id)
+            sender = LineSender(session, url, target.prepare, lambda sent: _report(session, sent, f"line {sent['Id']}"))
+            sender.run(source, STDIN_NAME if is_stdin else str(body), LineFormat(line_format or "text"))
             return
-        text = read_body(body)
-        if _is_in_seconds(attributes):
-            session.warn(pool_rules.SECONDS_WARNING)
-        answer = session.client.call(
-            "SendMessage", QueueUrl=url, MessageBody=text, MessageDeduplicationId=dedup_id, **common
-        )
-    except CallFailed as error:
+        message = replace(options, body=read_body(body))
+        target.warn_of_attributes(message)
+        answer = session.client.call("SendMessage", QueueUrl=url, **to_members(message))
+    except (CallFailed, InvalidParameterValue) as error:
         if dedup_id or NO_DEDUP_ID not in str(error):
             raise
-        raise error.hinted(f"--dedup-id, or `cqs set {queue} -a ContentBasedDeduplication=true`") from error
+        failure = error if isinstance(error, CallFailed) else CallFailed(str(error))
+        raise failure.hinted(f"--dedup-id, or `cqs set {queue} -a ContentBasedDeduplication=true`") from error
     _report(session, answer, "the message")
 
 
-def _is_in_seconds(attributes: Mapping[str, Mapping[str, str]]) -> bool:
-    try:
-        return int(attributes[DELIVER_AT]["StringValue"]) in pool_rules.TIMES_IN_SECONDS
-    except (KeyError, ValueError):
-        return False
+def derive_dedup_id(prefix: str, number: int) -> str:
+    """Returns the deduplication id of a line, which no other prefix and number have. The number is appended. After a
+    digit it is put in brackets, and a prefix that leaves it no room is replaced by its digest."""
+    joined = f"{prefix}[{number}]" if prefix[-1].isdigit() else f"{prefix}{number}"
+    if limits.GROUP_OR_DEDUP_ID.fullmatch(prefix) and not limits.GROUP_OR_DEDUP_ID.fullmatch(joined):
+        return f"{sha256(prefix.encode()).hexdigest()}({number})"
+    return joined
 
 
 def _report(session: Session, sent: Mapping[str, Any], what: str) -> None:
@@ -103,56 +120,66 @@ def _report(session: Session, sent: Mapping[str, Any], what: str) -> None:
         session.warn(f"{what} was not stored: {sent['MessageId']} has the same key; `cqs resend --delete` edits it")
 
 
-def _read_lines(source: IO[bytes], name: str, line_format: LineFormat) -> Iterator[Line]:
-    """Parses the input into one message for each line. A file is read through once beforehand, so that it is refused
-    before anything is sent. A pipe can't be."""
-    if source.seekable() and not source.isatty():
-        start = source.tell()
-        deque(parse_lines(read_lines(source, name), line_format), maxlen=0)
-        source.seek(start)
-    return parse_lines(read_lines(source, name), line_format)
+class _Target:
+    """Checks messages against the rules of a queue. What the caller may not read of the queue is left to the server.
+    `options` holds what the command line says about each message."""
+
+    def __init__(self, session: Session, url: str, options: MessageInput) -> None:
+        self.is_fifo = url.endswith(".fifo")
+        self._session, self._url, self._options = session, url, options
+        self._warnings: set[str] = set()
+
+    def prepare(self, line: Line) -> Line:
+        """Returns the line with the options, over which it takes precedence. Raises InvalidParameterValue."""
+        own, options = line.message, self._options
+        derived = derive_dedup_id(options.dedup_id, line.number) if options.dedup_id else None
+        message = replace(
+            own,
+            attributes=tuple({one.name: one for one in (*options.attributes, *own.attributes)}.values()),
+            delay_ms=options.delay_ms if own.delay_ms is None else own.delay_ms,
+            group=options.group if own.group is None else own.group,
+            dedup_id=derived if own.dedup_id is None else own.dedup_id,
+        )
+        try:
+            message_rules.check(message, self._settings)
+            if _list_pool_attributes(message) and self._is_pool:
+                pool_rules.check_form(message.attributes)
+        except SqsError as error:
+            raise InvalidParameterValue(f"Line {line.number}: {error}") from error
+        self.warn_of_attributes(message)
+        return line._replace(message=message)
+
+    def warn_of_attributes(self, message: MessageInput) -> None:
+        """Warns, once for each cause, of attributes that will not do what they are meant to."""
+        for name in _list_pool_attributes(message):
+            if self._is_pool is False:
+                self._warn_once(f"{name} is stored, but has no effect on a queue that is no pool")
+            with suppress(InvalidParameterValue):
+                if pool_rules.read_deliver_at(message.attributes) in pool_rules.TIMES_IN_SECONDS:
+                    self._warn_once(pool_rules.SECONDS_WARNING)
+
+    def _warn_once(self, text: str) -> None:
+        if text not in self._warnings:
+            self._warnings.add(text)
+            self._session.warn(text)
+
+    @cached_property
+    def _settings(self) -> Settings:
+        found: Mapping[str, str] = {}
+        with suppress(CallFailed):
+            names = ["MaximumMessageSize", *(["ContentBasedDeduplication"] if self.is_fifo else [])]
+            found = self._session.client.get_queue_attributes(self._url, names)
+        return Settings(
+            is_fifo=self.is_fifo,
+            message_size_max=int(found.get("MaximumMessageSize", limits.MESSAGE_SIZE_MAX)),
+            is_content_dedup=found.get("ContentBasedDeduplication") != "false",
+        )
+
+    @cached_property
+    def _is_pool(self) -> bool | None:
+        tags = read_tags(self._session.client, self._url)
+        return None if tags is None else tags.get(pool_rules.POOL_TAG) == "true"
 
 
-def _send_lines(
-    session: Session, url: str, lines: Iterator[Line], common: Mapping[str, Any], dedup_id: str | None
-) -> None:
-    """Sends in batches, up to a line that can't be read or to the end of a batch in which the server refused one. A
-    failure says how many messages were sent."""
-    count, is_warned = 0, False
-    try:
-        for batch in batch_lines(lines):
-            entries = [_to_entry(line, common, dedup_id) for line in batch]
-            if not is_warned and any(_is_in_seconds(entry.get("MessageAttributes", {})) for entry in entries):
-                is_warned = True
-                session.warn(pool_rules.SECONDS_WARNING)
-            answer = session.client.call("SendMessageBatch", QueueUrl=url, Entries=entries)
-            for sent in answer.get("Successful", []):
-                _report(session, sent, f"line {sent['Id']}")
-                count += 1
-            if failed := answer.get("Failed"):
-                raise InvalidParameterValue("\n".join(f"line {one['Id']}: {one['Message']}" for one in failed))
-    except CqsError:
-        click.echo(f"cqs: stopped after {counted(count, 'message was', 'messages were')} sent", err=True)
-        raise
-
-
-def _to_entry(line: Line, common: Mapping[str, Any], dedup_id: str | None) -> dict[str, Any]:
-    """Returns a line as an entry of SendMessageBatch. What the line says takes precedence over the options."""
-    message = line.message
-    options = {**common, "MessageDeduplicationId": f"{dedup_id}{line.number}" if dedup_id else None}
-    attributes = (common["MessageAttributes"] or {}) | {one.name: _to_value(one) for one in message.attributes}
-    own = {
-        "Id": str(line.number),
-        "MessageBody": message.body,
-        "MessageAttributes": attributes or None,
-        "DelaySeconds": None if message.delay_ms is None else message.delay_ms // 1_000,
-        "MessageGroupId": message.group,
-        "MessageDeduplicationId": message.dedup_id,
-    }
-    return {name: value for name, value in (*options.items(), *own.items()) if value is not None}
-
-
-def _to_value(attribute: Attribute) -> dict[str, str]:
-    if attribute.is_binary:
-        return {"DataType": attribute.data_type, "BinaryValue": b64encode(attribute.value).decode()}
-    return {"DataType": attribute.data_type, "StringValue": attribute.value.decode()}
+def _list_pool_attributes(message: MessageInput) -> list[str]:
+    return [one.name for one in message.attributes if one.name in _POOL_ATTRIBUTES]

@@ -13,6 +13,7 @@ import click
 
 from cqs.client import CallFailed, Client
 from cqs.commands.messages.peek import BODY_SHOWN, PAGE_MAX
+from cqs.commands.no_effect import warn_of_no_effect
 from cqs.commands.server_command import Session, confirmed, retrying_command, server_command, table
 from cqs.commands.topics.subscribers import find_subscription, list_webhooks, take_pending_problem
 from cqs.errors import CqsError
@@ -31,6 +32,7 @@ def kept(session: Session, topic: str, subscriber: str | None, count: int) -> No
     Without SUBSCRIBER, list the subscriptions that have such copies or can't deliver.
     """
     if subscriber is None:
+        warn_of_no_effect("without SUBSCRIBER", "count")
         found = list(_list_troubled(session, topic))
         session.show(
             found,
@@ -76,6 +78,7 @@ def redrive(session: Session, topic: str, subscriber: str, is_dead: bool) -> Non
 @click.option("--yes", "is_sure", is_flag=True, help="Confirm the deletion.")
 def purge(session: Session, topic: str, subscriber: str, is_sure: bool) -> None:
     """Delete the copies that are kept for SUBSCRIBER."""
+    warn_of_no_effect("here: the command prints nothing", "form")
     confirmed(is_sure, f"deleting the copies that are kept for {mask_password(subscriber)}")
     session.client.call("PurgeKeptCopies", SubscriptionArn=find_subscription(session.client, topic, subscriber))
 

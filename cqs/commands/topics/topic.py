@@ -13,6 +13,7 @@ from cqs.auth.policy.lint import check_resource_policy
 from cqs.auth.topics import REFUSING
 from cqs.client import CallFailed, Client
 from cqs.commands.group import AliasedGroup
+from cqs.commands.no_effect import warn_of_no_effect
 from cqs.commands.parameters import pairs, read_attributes, read_body, read_policy, read_queue_attributes
 from cqs.commands.queues.create import add_fifo_suffix, find_or_create
 from cqs.commands.server_command import Session, confirmed, server_command, table
@@ -84,6 +85,7 @@ def show(session: Session, topic: str) -> None:
 @click.option("--yes", "is_sure", is_flag=True, help="Confirm the deletion.")
 def delete(session: Session, topic: str, is_sure: bool) -> None:
     """Delete a topic and its subscriptions; the queues stay."""
+    warn_of_no_effect("here: the command prints nothing", "form")
     confirmed(is_sure, f"deleting the topic {topic} and its subscriptions")
     session.client.call_sns("DeleteTopic", TopicArn=find_topic(session.client, topic))
 
@@ -186,6 +188,7 @@ def unsubscribe(session: Session, topic: str, subscriber: str) -> None:
     A queue of another account than the topic's is given by its URL or ARN. The receiver of a pending webhook may be
     asked to confirm once more, unless SUBSCRIBER is the subscription's ARN.
     """
+    warn_of_no_effect("here: the command prints nothing", "form")
     arn = find_subscription(session.client, topic, subscriber, may_ask=True)
     session.client.call_sns("Unsubscribe", SubscriptionArn=arn)
 
@@ -217,7 +220,7 @@ def publish(
     """Publish BODY, or standard input if it is - or missing. Prints the message id."""
     if topic.endswith(".fifo") and not group:
         raise click.UsageError(f"{topic} is a FIFO topic: each message needs a --group")
-    typed = {"String": read_attributes(attribute), "Number": pairs("--number", number)}
+    typed = {"String": read_attributes(attribute), "Number": read_attributes(number, "--number")}
     if both := typed["String"].keys() & typed["Number"]:
         raise click.UsageError(f"{min(both)} is given by both --attribute and --number")
     answer = session.client.call_sns(

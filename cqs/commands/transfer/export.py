@@ -12,6 +12,7 @@ from typing import BinaryIO
 
 import click
 
+from cqs.commands.no_effect import warn_of_no_effect
 from cqs.commands.progress import showing_progress
 from cqs.commands.server_command import Session, retrying_command, with_epilog
 from cqs.errors import CqsError
@@ -53,6 +54,12 @@ def command(
 
     Stop senders and receivers first if you need an exact copy.
     """
+    if queues:
+        warn_of_no_effect("with named queues", "one_account")
+    if queues and no_messages:
+        warn_of_no_effect("with named queues and --no-messages", "allow_incomplete")
+    if path == "-":
+        warn_of_no_effect("without --file: standard output gets the export", "form")
     _check_replaceable(path)
     exporter = Exporter(session.client, session.warn, may_lack=allow_incomplete)
     try:

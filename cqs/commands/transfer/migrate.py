@@ -9,6 +9,7 @@ from contextlib import closing
 import click
 
 from cqs.commands.endpoint import client_of, read_target_environ
+from cqs.commands.no_effect import warn_of_no_effect
 from cqs.commands.progress import showing_progress
 from cqs.commands.retrying import RetryingClient
 from cqs.commands.server_command import Session, retrying_command, with_epilog
@@ -83,6 +84,8 @@ def command(
     """
     if follow and wait is not None:
         raise click.UsageError("--follow waits for ever, so it takes no --wait")
+    if dry_run:
+        warn_of_no_effect("with --dry-run", "follow", "wait", "visibility_timeout")
     with (
         closing(build_source_client(source, profile, region)) as old,
         closing(client_of(session.client.endpoint, read_target_environ(), RetryingClient)) as new,

@@ -56,11 +56,7 @@ def may_be_job(source: Queue, target: Queue, origin: Queue | None) -> bool:
 
 def check_message(attributes: Sequence[Attribute], retention_ms: int, now_ms: int) -> None:
     """Checks the attributes that give a message its priority, key, time of delivery and deadline for the send."""
-    _read_priority(attributes)
-    read_key(attributes)
-    allowed = "Must be the String deleted or received."
-    if (until := _read(attributes, KEY_UNTIL, "String", allowed) or "deleted") not in ("deleted", "received"):
-        raise InvalidParameterValue.of(until[:100], KEY_UNTIL, allowed)
+    _check_priority_and_key(attributes)
     if (before_ms := _read_number(attributes, SEND_BEFORE, _TIME_MAX, _TIME_MAX, _TIME_RULE)) <= now_ms:
         raise InvalidParameterValue.of(
             before_ms, SEND_BEFORE, f"That time has passed: the server's clock says {now_ms}."
@@ -69,6 +65,21 @@ def check_message(attributes: Sequence[Attribute], retention_ms: int, now_ms: in
     if (at_ms := read_deliver_at(attributes)) > now_ms + ahead_ms:
         reason = f"Must be at most {ahead_ms // 1_000} s from now: the queue's retention less an hour."
         raise InvalidParameterValue.of(at_ms, DELIVER_AT, reason)
+
+
+def check_form(attributes: Sequence[Attribute]) -> None:
+    """Checks as much of `check_message` as does not depend on the server's clock."""
+    _check_priority_and_key(attributes)
+    _read_number(attributes, SEND_BEFORE, _TIME_MAX, _TIME_MAX, _TIME_RULE)
+    read_deliver_at(attributes)
+
+
+def _check_priority_and_key(attributes: Sequence[Attribute]) -> None:
+    _read_priority(attributes)
+    read_key(attributes)
+    allowed = "Must be the String deleted or received."
+    if (until := _read(attributes, KEY_UNTIL, "String", allowed) or "deleted") not in ("deleted", "received"):
+        raise InvalidParameterValue.of(until[:100], KEY_UNTIL, allowed)
 
 
 def read_sequence(attributes: Sequence[Attribute]) -> int:

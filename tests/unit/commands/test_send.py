@@ -8,6 +8,9 @@ from typing import Any
 
 import pytest
 
+from cqs import limits
+from cqs.client import CallFailed, Client
+from cqs.commands.messages.send import derive_dedup_id
 from cqs.errors import InvalidParameterValue, UnreadableText
 from tests.unit.commands.test_server_commands import Shell, shell
 
@@ -119,3 +122,94 @@ async def test_peek_finds_text_behind_json_escapes(shell: Shell) -> None:
     await send(shell, '["M\\u00fcller"]\nMiller', "--lines")
 
     assert [one["Body"] for one in await shell.json("peek", "orders", "--contains", "Müller")] == ['["M\\u00fcller"]']
+
+
+def number_lines(count: int, first: int = 1) -> str:
+    return "".join(f"{number}\n" for number in range(first, first + count))
+
+
+async def test_dedup_ids_that_begin_alike_drop_no_line_and_a_repeat_adds_none(shell: Shell) -> None:
+    for prefix, first in ("part1", 1), ("part11", 26), ("part1", 1):
+        options = ("--lines", "--group", "g", "--dedup-id", prefix)
+        await shell.text("send", "orders.fifo", *options, given=number_lines(25, first))
+
+    assert [one["Body"] for one in await shell.json("peek", "orders.fifo", "-n", "100")] == number_lines(50).split()
+
+
+def test_each_prefix_and_line_has_a_valid_dedup_id_of_its_own() -> None:
+    prefixes = ["p", "p1", "p11", "p1-", "p1[", "p1[1]", "1", "11", "x" * 126, "x" * 127, "x" * 128, "x" * 127 + "1"]
+
+    derived = [derive_dedup_id(prefix, number) for prefix in prefixes for number in range(1, 1_200)]
+
+    assert len(set(derived)) == len(derived)
+    assert all(map(limits.GROUP_OR_DEDUP_ID.fullmatch, derived))
+
+
+def test_a_prefix_that_ends_in_no_digit_keeps_its_released_ids() -> None:
+    assert [derive_dedup_id(prefix, 12) for prefix in ("run-1-", "x" * 126)] == ["run-1-12", "x" * 126 + "12"]
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        r'{"body": "\u0001"}',
+        '{"body": ""}',
+        '{"body": "%s"}' % ("x" * 1_020),
+        '{"body": "x", "group": "a b"}',
+        '{"body": "x", "dedup_id": "1"}',
+        '{"body": "x", "attributes": {"aws.x": "1"}}',
+        '{"body": "x", "attributes": {"cqs.priority": "99"}}',
+    ],
+    ids=["character", "empty", "size with the option", "group", "dedup id", "attribute", "priority"],
+)
+async def test_a_line_against_the_queues_rules_stops_a_file_before_it_starts_and_a_pipe_there(
+    shell: Shell, line: str
+) -> None:
+    await shell.text("create", "pool", "-a", "MaximumMessageSize=1024", "-t", "cqs:pool=true")
+    good = '{"body": "x"}\n'
+    data = f"{good * 14}{line}\n{good * 10}".encode()
+
+    for given, count, told in (data, 0, "nothing was sent"), (Pipe(data), 14, "nothing after line 14 was sent"):
+        result = await shell.run("send", "pool", *JSON, "-a", "a=b", given=given)
+
+        assert str(result.exception).startswith("Line 15: ")
+        assert told in result.stderr
+        assert len(await shell.json("peek", "pool", "-n", "100")) == len(result.stdout.split()) == count
+
+
+async def test_a_large_attribute_of_all_lines_counts_towards_a_batch(shell: Shell) -> None:
+    assert len(await send(shell, number_lines(10), "--lines", "-a", f"a={'x' * 110_000}")) == 10
+
+
+async def test_a_caller_who_may_not_read_the_queue_sends_lines(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
+    def refuse(*_: object) -> None:
+        raise CallFailed("denied", "AccessDenied", 403)
+
+    await shell.text("create", "own.fifo", "-a", "ContentBasedDeduplication=true")
+    for method in "get_queue_attributes", "list_queue_tags":
+        monkeypatch.setattr(Client, method, refuse)
+
+    result = await shell.run("send", "own.fifo", "--lines", "--group", "g", "-a", "cqs.key=k", given="a\nb\n")
+
+    assert (result.exit_code, len(result.stdout.split()), result.stderr) == (0, 2, "")
+
+
+@pytest.mark.parametrize(
+    ("status", "told"),
+    [(403, "sent; nothing after line 10 was"), (503, "sent, and perhaps lines 11 to 20; nothing after line 20 was")],
+)
+async def test_a_failed_call_says_which_lines_were_sent(
+    shell: Shell, monkeypatch: pytest.MonkeyPatch, status: int, told: str
+) -> None:
+    call = Client.call
+
+    def fail_second(client: Client, action: str, **members: Any) -> Any:
+        if action == "SendMessageBatch" and members["Entries"][0]["Id"] == "11":
+            raise CallFailed("failed", "Failure", status)
+        return call(client, action, **members)
+
+    monkeypatch.setattr(Client, "call", fail_second)
+
+    result = await shell.run("send", "orders", "--lines", given=number_lines(25))
+
+    assert (result.exit_code, result.stderr) == (1, f"cqs: stopped after 10 messages were {told} sent\n")

@@ -128,8 +128,8 @@ async def test_refused_line_is_named(shell: Shell) -> None:
     result = await shell.run("send", "orders", "--lines", given="good\nbad\x01\n")
 
     assert result.exit_code == 1
-    assert "line 2: " in str(result.exception)
-    assert "1 message was sent" in result.stderr
+    assert "Line 2: " in str(result.exception)
+    assert "nothing was sent" in result.stderr
 
 
 async def test_peek_goes_on_to_the_count_over_pages(shell: Shell) -> None:

@@ -4,7 +4,7 @@ import io
 import pytest
 
 from cqs.errors import UnreadableText
-from cqs.util.text import decode_text, read_lines, read_text
+from cqs.util.text import decode_text, read_all, read_lines, read_text
 
 TEXT = "Müller\n\n\U0001f600 a\u2028b\x85c\rd\nlast\n"
 
@@ -56,3 +56,26 @@ def test_a_compressed_file_is_named_as_such():
 def test_a_line_of_a_pipe_is_yielded_before_more_is_read():
     source = Trickle(b"a\nb\n")
     assert (next(read_lines(source, "-")), source.tell()) == ("a", 2)
+
+
+def test_a_source_is_read_up_to_the_limit_and_no_further():
+    assert read_all(Trickle(b"1234"), "file", 4) == b"1234"
+    source = Trickle(b"123456789")
+    with pytest.raises(OSError, match="larger than the limit") as refusal:
+        read_all(source, "file", 4)
+    assert (refusal.value.filename, source.tell()) == ("file", 5)
+
+
+@pytest.mark.parametrize("kind", [io.BytesIO, Trickle])
+def test_lines_before_one_that_is_too_long_are_read(kind):
+    source = kind(b"1234\n1234\n" + b"x" * 1_000_000)
+    lines = read_lines(source, "file", 4)
+    assert [next(lines), next(lines)] == ["1234", "1234"]
+    with pytest.raises(UnreadableText, match="file, line 3: it is longer than"):
+        next(lines)
+    assert source.tell() < 100_000
+
+
+@pytest.mark.parametrize("kind", [io.BytesIO, Trickle])
+def test_the_limit_applies_to_each_line_that_ends_in_cr(kind):
+    assert list(read_lines(kind(b"12\r345\r6\r7890\r"), "file", 4)) == ["12", "345", "6", "7890"]

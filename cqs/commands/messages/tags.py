@@ -1,0 +1,15 @@
+"""Reads a queue's tags for commands that only need them for a check or a warning."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from cqs.client import CallFailed, Client
+
+
+def read_tags(client: Client, url: str) -> Mapping[str, str] | None:
+    """Returns the queue's tags, or None if they can't be read, as with a key that may only send or receive."""
+    try:
+        return client.list_queue_tags(url)
+    except CallFailed:
+        return None

@@ -1,0 +1,81 @@
+"""A file or line that is far too large is refused by its name, before all of it is read."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from cqs.auth import users_file
+from cqs.auth.encryption import read_master_keys
+from cqs.commands import parameters
+from cqs.config.load import load
+from cqs.errors import ConfigError, CqsError
+from tests.unit.commands.test_server_commands import NOBODY, Shell, shell
+
+__all__ = ["shell"]
+
+SIZE = 400_000_000
+
+
+@pytest.fixture
+def huge(tmp_path: Path) -> Path:
+    """One line, in a sparse file."""
+    path = tmp_path / "huge.conf"
+    with path.open("wb") as file:
+        file.write(b"text")
+        file.truncate(SIZE)
+    path.chmod(0o600)
+    return path
+
+
+@pytest.mark.parametrize(
+    ("words", "limit"),
+    [
+        ("send orders", 8),
+        ("send orders --lines", 8),
+        (f"resend orders {NOBODY} --body -", 8),
+        ("import", 64),
+        ("change orders delete -", 64),
+        ("set orders -a Policy=-", 64),
+        ("send orders x -a a=file://{}", 64),
+    ],
+)
+async def test_a_command_refuses_a_huge_input(shell: Shell, huge: Path, words: str, limit: int) -> None:
+    with huge.open("rb") as file:
+        result = await shell.run(*words.format(huge).split(), given=file)
+
+    assert isinstance(result.exception, CqsError | OSError)
+    assert f" {limit} MiB" in str(result.exception)
+    assert (str(huge) if "{}" in words else "standard input") in str(result.exception)
+
+
+def load_including(path: Path) -> None:
+    including = path.with_name("elasticmq.conf")
+    including.write_text(f'include "{path.name}"\nqueues {{ a {{}} }}\n')
+    load({}, {}, str(including))
+
+
+@pytest.mark.parametrize(
+    "read",
+    [
+        lambda path: load({}, {}, str(path)),
+        lambda path: load({"metrics_token_file": str(path)}, {}),
+        load_including,
+        users_file.read_file,
+        read_master_keys,
+    ],
+    ids=["config", "secret", "include", "users", "master key"],
+)
+def test_the_server_refuses_a_huge_file(huge: Path, read) -> None:
+    with pytest.raises(ConfigError, match="larger than the limit of 64 MiB") as refusal:
+        read(huge)
+    assert str(huge) in str(refusal.value)
+
+
+async def test_too_many_ids_are_refused_before_one_is_used(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(parameters, "WORDS_MAX", 2)
+    sent = await shell.text("send", "orders", "--lines", given="a\nb\nc\n")
+
+    assert "more than 2 ids" in str((await shell.run("change", "orders", "delete", "-", given=sent)).exception)
+    assert await shell.text("change", "orders", "delete", "-", given=sent.partition("\n")[2]) == "2\n"
