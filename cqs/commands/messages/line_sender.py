@@ -74,6 +74,8 @@ class LineSender:
             if isinstance(error, _Stopped):
                 sys.exit(128 + self._signal)
             raise
+        if not self._count:
+            self.session.warn(f"nothing was sent: {name} has no lines")
 
     def _send_all(self, lines: Iterator[Line], *, is_file: bool) -> None:
         try:

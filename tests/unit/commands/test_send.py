@@ -213,3 +213,9 @@ async def test_a_failed_call_says_which_lines_were_sent(
     result = await shell.run("send", "orders", "--lines", given=number_lines(25))
 
     assert (result.exit_code, result.stderr) == (1, f"cqs: stopped after 10 messages were {told} sent\n")
+
+
+async def test_an_input_without_lines_succeeds_with_a_warning(shell: Shell) -> None:
+    result = await shell.run("send", "orders", "--lines", given="\n")
+
+    assert (result.exit_code, result.stderr) == (0, "cqs: nothing was sent: standard input has no lines\n")
