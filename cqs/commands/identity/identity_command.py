@@ -105,10 +105,9 @@ def identity_command(
 def confirmed_password(is_from_input: bool) -> str:
     """Returns a password typed twice at a terminal, or the first line of standard input."""
     if is_from_input:
-        if not (password := sys.stdin.readline().rstrip("\r\n")):
+        if not (password := read_secret()):
             click.echo("cqs: standard input has no password, so the user will have none, and can't log in", err=True)
         return password
-        return read_secret()
     if not _is_terminal():
         raise click.UsageError("there is no terminal to ask for a password; say --password-stdin and pipe it in")
     return str(click.prompt("Password", hide_input=True, confirmation_prompt=True, err=True))
