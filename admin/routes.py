@@ -62,6 +62,7 @@ from .views import (
     users,
     workers,
 )
+from .views.redrive import confirm as confirm_redrive
 
 Show = Callable[[RequestContext], Awaitable[web.StreamResponse]]
 Act = Callable[[RequestContext, Form], Awaitable[ActionResult | web.StreamResponse]]
@@ -173,6 +174,7 @@ ROUTES: tuple[Page | Action, ...] = (
     Action(_QUEUE + "/send", send_messages.act, "SendMessage", send.retry, bytes_max=FORM_BYTES_MAX),
     Page(_QUEUE + "/dead-letters", dead_letters.show, reads_messages=True),
     Page(_QUEUE + "/dead-letters.csv", message_tables.download_dead_letters_csv, reads_messages=True),
+    Page(_QUEUE + "/redrive", confirm_redrive, "StartMessageMoveTask", reads_messages=True),
     Action(_QUEUE + "/redrive", redrive.act, "StartMessageMoveTask", reads_messages=True),
     Page("/topics", topics.show_all, "ListTopics"),
     Action("/topics", manage_topics.create, "CreateTopic", topics.show_all),

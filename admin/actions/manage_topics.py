@@ -24,6 +24,7 @@ from ..forms.parse import BadInput, Form
 from ..forms.queue import may_own
 from ..queries.topics import build_caller, build_recovery, find_topic
 from ..render.formats import counted
+from ..views.redrive import describe_pauses
 from ..views.topics import write_fields
 from .undo import schedule
 
@@ -147,14 +148,17 @@ async def redrive(context: RequestContext, form: Form) -> ActionResult:
     recovery, sent, refusals, after = build_recovery(context, topic, subscription), 0, list[str](), None
     if subscription.is_pending:
         raise BadInput("The subscription is not confirmed.")
+    is_dead, find_queue = context.query("source") == "dead-letters", context.console.engine.registry.of_arn
     for _ in range(REDRIVE_PAGES_MAX):
-        page = await recovery.redrive(after, is_dead_letters=context.query("source") == "dead-letters")
+        page = await recovery.redrive(after, is_dead_letters=is_dead)
         sent, refusals, after = sent + page.sent, refusals + page.refusals, page.after
         if after is None:
             break
     text = f"{counted(sent, 'copy', 'copies')} {'sent' if subscription.is_queue else 'queued for the webhook'}"
     text += f", {len(refusals)} refused again: {refusals[0]}" if refusals else "."
     text += " There may be more: `cqs topic redrive` sends all." if after is not None else ""
+    source = find_queue(subscription.dead_letter_arn) if is_dead else None
+    text = " ".join([text, *describe_pauses(context, source, [find_queue(subscription.endpoint)])])
     path = context.links.topic(topic, "kept", id=subscription.id)
     return ActionResult(text, path, target=topic.arn, detail=f"{name_subscription(subscription)}: {sent} sent")
 

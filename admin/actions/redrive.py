@@ -14,75 +14,68 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
+from contextlib import aclosing
+
+from aiohttp import web
 
 from cqs import ids, limits
-from cqs.cache.interface import State
 from cqs.errors import CqsError, QueueDoesNotExist, ResourceNotFound
 from cqs.queue import Queue
+from cqs.service import matches
 from cqs.service.by_id import Edits, resend
 from cqs.service.engine import Engine
 from cqs.service.moves import tasks as move_tasks
-from cqs.service.peek import SCAN_MAX, Filter, Peeked, find, peek
+from cqs.service.moves.pace import size_batch, time_batch_ms
+from cqs.service.peek import Peeked, find
 
 from ..context import ActionResult, RequestContext
+from ..forms.letter_filter import LetterFilter, read_letter_filter
 from ..forms.parse import BadInput, Form
-from ..forms.queue import to_arn
-from ..queries.dead_letters import classify
+from ..responses import redirect
 from ..state.jobs import Job
-from ..views.dead_letters import text_filter
+from ..views.redrive import NEEDED, describe_pauses, find_target, list_targets
 
-IDS_MAX = 1_000
+IDS_MAX, COUNT_MAX = 1_000, 1_000_000
 AT_A_TIME = 8
-_NEEDED = {
-    "all": ("StartMessageMoveTask",),
-    "chosen": ("ResendMessage", "DeleteMessage"),
-    "matching": ("PeekMessages", "ResendMessage", "DeleteMessage"),
-}
-"""The permissions that each kind of redrive needs on the dead-letter queue. Sending is checked for each target."""
 BEHIND = "An earlier message of its group could not be sent."
 
 
-async def act(context: RequestContext, form: Form) -> ActionResult:
-    """Starts a move task for all dead letters, or a job for the chosen or matching ones. Raises BadInput, AccessDenied,
-    and what `move_tasks.start` raises."""
-    which = form.chosen("which", "Which", tuple(_NEEDED), "chosen")
-    queue, *_ = [context.queue(one) for one in _NEEDED[which]]
+async def act(context: RequestContext, form: Form) -> ActionResult | web.StreamResponse:
+    """Starts a move task for all dead letters, or a job for the chosen or matching ones. `count` is the most matches
+    that the job takes. A form with `preview` in place of `which` only leads to the page that counts them. Raises
+    BadInput, AccessDenied, and what `move_tasks.start` raises."""
+    which = form.chosen("preview" if form.has("preview") else "which", "Which", tuple(NEEDED), "chosen")
+    queue, *_ = [context.queue(one) for one in NEEDED[which]]
     rate = form.number("rate", "Messages per second", 0, limits.MOVE_RATE_MAX, 0)
-    name = form.word("target")
-    target_arn = to_arn(name, queue.key, queue.region) if name else ""
-    if target_arn:
-        _check_target(context, queue, target_arn)
+    name, wanted = form.word("target"), read_letter_filter(form.text)
+    target = find_target(context, queue, name)
+    if form.has("preview"):
+        return redirect(context.links.queue(queue, "redrive", target=name, rate=rate or "", **wanted.write()))
+    target_arn = target.arn if target else ""
+    targets = list_targets(context, queue, target, None if which == "all" else wanted.source)
+    notes = describe_pauses(context, queue, targets)
     if which == "all":
         for permission, one in move_tasks.list_permissions(context.console.engine, queue, target_arn):
             context.queue_named(one.key, permission)
         handle = await move_tasks.start(context.console.engine, queue.arn, target_arn, rate)
-        path = context.links.to("/moves/task", handle=handle)
-        return ActionResult("The move has started.", path)
-    job = _Redrive(context, queue, target_arn, rate, _NEEDED[which])
+        if wanted.is_filtering:
+            notes.append("The filter has no effect on a redrive of all.")
+        return ActionResult(" ".join(["The move has started.", *notes]), context.links.to("/moves/task", handle=handle))
+    job = _Redrive(context, queue, target_arn, rate, NEEDED[which])
     if which == "chosen":
         job.chosen = list(dict.fromkeys(form.all("chosen")))
         if not 1 <= len(job.chosen) <= IDS_MAX:
             raise BadInput(f"Choose 1 to {IDS_MAX:,} messages.")
     else:
-        job.wanted = text_filter(form.text("text"))
-        job.source, job.shape, job.error = (form.text(name) for name in ("from", "shape", "error"))
+        job.wanted, job.count = wanted, form.number("count", "Count", 1, COUNT_MAX, 0)
     title = f"Dead letters of {queue.name} to {name or 'their sources'}"
     started = context.console.jobs.start(title, context.viewer.name, queue.account, job.run)
     return ActionResult(
-        "The job has started.",
+        " ".join(["The job has started.", *notes]),
         context.links.to(f"/moves/job/{started.number}"),
         target=queue.arn,
         detail=f"{which}: {title}",
     )
-
-
-def _check_target(context: RequestContext, queue: Queue, arn: str) -> None:
-    target = context.console.engine.registry.of_arn(arn)
-    if target is None or not context.viewer.sees(target.account):
-        raise BadInput("Redrive to: there is no such queue.")
-    context.queue_named(target.key, "SendMessage")
-    if target.key == queue.key:
-        raise BadInput("Redrive to: that is the queue itself.")
 
 
 class _Redrive:
@@ -99,57 +92,50 @@ class _Redrive:
         self._rate = rate
         self._sender_id = context.viewer.caller(queue.account).sender_id
         self.chosen: list[str] = []
-        self.wanted = Filter()
-        self.source = self.shape = self.error = ""
+        self.wanted = LetterFilter()
+        self.count = 0
+        """How many matches the user was shown, and so the most to take; 0 = no limit."""
+        self._due_s = 0.0
+        """When the rate allows the next step."""
         self._stuck: set[str | None] = set()
         """Groups with a message that could not be sent."""
 
     async def run(self, job: Job) -> None:
+        job.total = len(self.chosen) or self.count
         if self.chosen:
-            job.total = len(self.chosen)
-            for start in range(0, len(self.chosen), AT_A_TIME):
-                await self._step(job, [await self._find(one) for one in self.chosen[start : start + AT_A_TIME]])
-                if not job.is_wanted:
-                    return
+            await self._send_all(job, self.chosen)
             return
-        after: int | None = None
-        end = self._engine.addresses.next(self._engine.store.rows)
-        while job.is_wanted:
-            page = await peek(
-                self._engine,
-                self._queue,
-                State.READY,
-                after=after,
-                count_max=AT_A_TIME * 4,
-                scan_max=SCAN_MAX // 10,
-                wanted=self.wanted,
-            )
-            earlier = [one for one in page.found if one.message.address < end]
-            fitting = [one for one in earlier if classify(one.message).is_alike(self.source, self.shape, self.error)]
-            for start in range(0, len(fitting), AT_A_TIME):
-                await self._step(job, list(fitting[start : start + AT_A_TIME]))
-            job.seen += page.scanned
-            after = page.after
-            if after is None or after >= end:
-                return
-            await asyncio.sleep(0)
+        async with aclosing(matches.scan(self._engine, self._queue, self.wanted.matches)) as pages:
+            async for page in pages:
+                job.seen += page.scanned
+                await self._send_all(job, page.found[: job.total - job.done - job.failed] if job.total else page.found)
+                if not job.is_wanted or 0 < job.total <= job.done + job.failed:
+                    return
+
+    async def _send_all(self, job: Job, letters: Sequence[Peeked | str]) -> None:
+        """Sends messages, or those with these IDs, until the job is stopped. Those of a FIFO queue go one by one."""
+        while letters and job.is_wanted:
+            size = size_batch(self._rate, job.done + job.failed, 1 if self._queue.settings.is_fifo else AT_A_TIME)
+            await self._step(job, [await self._find(one) if isinstance(one, str) else one for one in letters[:size]])
+            letters = letters[size:]
 
     async def _step(self, job: Job, letters: list[Peeked | None]) -> None:
-        """Sends some messages concurrently, or in order for FIFO, then pauses for as long as the rate requires. Raises
-        AccessDenied if the user who started the job has lost the permission."""
+        """Waits for as long as the rate requires, and then sends the messages concurrently, unless the job has been
+        stopped. Raises AccessDenied if the user who started the job has lost the permission."""
+        clock = self._engine.clock
+        if self._rate:
+            await clock.sleep(max(0, self._due_s - clock.monotonic_s()))
         self._context = await self._context.reauthorize()
         for permission in self._needed:
             self._context.queue_named(self._queue.key, permission)
-        if self._queue.settings.is_fifo:
-            answers = [await self._send_back_in_turn(job, one) for one in letters]
-        else:
-            answers = await asyncio.gather(*(self._send_back(job, one) for one in letters))
-        problems = [one for one in answers if one]
+        if not job.is_wanted:
+            return
+        self._due_s = clock.monotonic_s() + time_batch_ms(self._rate, len(letters)) / 1_000
+        send = self._send_back_in_turn if self._queue.settings.is_fifo else self._send_back
+        problems = [one for one in await asyncio.gather(*(send(job, one) for one in letters)) if one]
         job.failed += len(problems)
-        job.done += len(answers) - len(problems)
-        job.problem = problems[0] if problems else job.problem
-        if self._rate:
-            await asyncio.sleep(len(letters) / self._rate)
+        job.done += len(letters) - len(problems)
+        job.problem = job.problem or next(iter(problems), "")
 
     async def _find(self, message_id: str) -> Peeked | None:
         try:

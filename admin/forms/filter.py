@@ -66,15 +66,14 @@ def _is_found(message: Message, search: str) -> bool:
 
 
 def read_filter(context: RequestContext) -> MessageFilter:
-    """Returns the filter in the URL."""
+    """Returns the filter in the URL. An empty field matches any message, and UNGROUPED those without a group."""
     attribute, has_value, value = context.query("attribute").strip().partition("=")
     path, has_json_value, json_value = context.query("json").strip().partition("=")
-    tenant = context.query("tenant").strip()
     return MessageFilter(
         search=context.query("text") or None,
         message_id=context.query("id").strip().lower() or None,
-        group=context.query("group").strip() or None,
-        tenant="" if tenant == UNGROUPED else tenant or None,
+        group=_read_name(context.query("group")),
+        tenant=_read_name(context.query("tenant")),
         attribute=attribute.strip() or None,
         attribute_value=value.strip() if has_value else None,
         json_path=path.strip() or None,
@@ -84,8 +83,28 @@ def read_filter(context: RequestContext) -> MessageFilter:
     )
 
 
+def _read_name(text: str) -> str | None:
+    return "" if text.strip() == UNGROUPED else text.strip() or None
+
+
 def is_filtering(context: RequestContext) -> bool:
-    return any(context.query(field).strip() for field in FIELDS)
+    return read_filter(context) != MessageFilter()
+
+
+def describe_unused(context: RequestContext) -> list[str]:
+    """Returns a sentence for each field of the URL that is filled in, but sets no condition."""
+    wanted, name, time = read_filter(context), "a name before the =", "a time such as 2026-01-31T12:00"
+    fields = (
+        ("attribute", wanted.attribute, name),
+        ("json", wanted.json_path, name),
+        ("since", wanted.since_ms, time),
+        ("until", wanted.until_ms, time),
+    )
+    return [
+        f"The filter {field} has no effect: it needs {needed}."
+        for field, value, needed in fields
+        if value is None and context.query(field).strip()
+    ]
 
 
 def at_path(body: str, path: str) -> tuple[object] | None:

@@ -39,11 +39,6 @@ class Kind(msgspec.Struct, frozen=True, order=True):
         """Returns the task's name if the dead letters are background jobs, or else ""."""
         return self.shape.removeprefix(_TASK) if self.shape.startswith(_TASK) else ""
 
-    def is_alike(self, source: str, shape: str, error: str) -> bool:
-        """Returns whether it matches the selection; "" = any."""
-        pairs = ((source, self.source), (shape, self.shape), (error, self.error))
-        return all(not wanted or wanted == own for wanted, own in pairs)
-
 
 class Group(msgspec.Struct, frozen=True):
     """Counts the scanned dead letters of one kind."""
@@ -79,6 +74,7 @@ def describe_shape(body: str) -> str:
             names = sorted(str(name) for name in value)
             more = f" +{len(names) - KEYS_SHOWN_MAX}" if len(names) > KEYS_SHOWN_MAX else ""
             shown = ", ".join(excerpt(name, 24) for name in names[:KEYS_SHOWN_MAX])
+            shown = shown.replace("\r", "\n")  # as a form sends it back
             return f"{{{shown}{more}}}"
         return "JSON list"
     return "XML" if head == "<" else "text"

@@ -16,11 +16,11 @@ from cqs.limits import MOVE_RATE_MAX
 from cqs.queue import Queue, name_of_arn
 from cqs.service.by_id import Change
 from cqs.service.moves import tasks as move_tasks
-from cqs.service.peek import Filter, Peeked, browse
+from cqs.service.peek import Peeked, browse
 from cqs.store.interface import MoveTask
 
 from ..context import RequestContext
-from ..forms.filter import MessageFilter
+from ..forms.letter_filter import LetterFilter, read_letter_filter
 from ..queries.dead_letters import Group, Kind, arrived_ms, classify, explain, grouped
 from ..queries.home import read_home_status
 from ..queries.queue_list import QueueListOptions, find
@@ -80,16 +80,17 @@ async def show(context: RequestContext) -> web.StreamResponse:
         is_fresh=not context.is_refresh,
         weigh=lambda scanned: sum(cost(one.found.message) for one in scanned[0]),
     )
-    chosen = await _matching(context, scanned)
+    wanted = read_letter_filter(context.query)
+    chosen = await _matching(wanted, scanned)
     letters, pages = paged(chosen, context.number("page", 1, 1, SCANNED_MAX), SHOWN_MAX)
     return context.page(
         "dead_letters.html",
         queue=queue,
         where=await read_home_status(context, queue),
         tab="dead",
-        is_filtering=any(context.query(name) for name in ("text", "from", "shape", "error")),
+        is_filtering=wanted.is_filtering,
         sources=sources,
-        groups=_groups(context, scanned),
+        groups=_groups(scanned),
         has_jobs=any(one.kind.task for one in scanned),
         letters=letters,
         pages=pages,
@@ -98,7 +99,8 @@ async def show(context: RequestContext) -> web.StreamResponse:
         scanned=len(scanned),
         further="" if after is None else context.here(after=str(after), page=""),
         is_continued=read_cursor(context) is not None,
-        asked={name: context.query(name) for name in ("text", "from", "shape", "error")},
+        asked=wanted.write(),
+        chips=wanted.describe(),
         names=[one.name for one in engine.registry.page(queue.account, "", "", NAMES_MAX)],
         tasks=await _tasks(context, queue),
         rate_max=MOVE_RATE_MAX,
@@ -121,17 +123,13 @@ async def list_dead_letters(context: RequestContext, queue: Queue) -> tuple[list
     """Returns the dead letters that match the URL, among those that the page scans; and whether it leaves some
     unscanned."""
     scanned, after = await _scan(context, queue)
-    return await _matching(context, scanned), after is not None or read_cursor(context) is not None
+    wanted = read_letter_filter(context.query)
+    return await _matching(wanted, scanned), after is not None or read_cursor(context) is not None
 
 
-def text_filter(text: str) -> Filter:
-    return MessageFilter(search=text or None)
-
-
-async def _matching(context: RequestContext, scanned: list[DeadLetter]) -> list[DeadLetter]:
-    wanted, chosen = text_filter(context.query("text")), [context.query(name) for name in ("from", "shape", "error")]
-    alike = [one for one in scanned if one.kind.is_alike(*chosen)]
-    return [one async for one in _take_turns(alike, lambda one: one.found) if wanted.matches(one.found.message)]
+async def _matching(wanted: LetterFilter, scanned: list[DeadLetter]) -> list[DeadLetter]:
+    letters = _take_turns(scanned, lambda one: one.found)
+    return [one async for one in letters if wanted.matches(one.found.message, one.kind)]
 
 
 async def _scan(context: RequestContext, queue: Queue) -> tuple[list[DeadLetter], int | None]:
@@ -155,13 +153,10 @@ async def _take_turns(items: Iterable[T], get_found: Callable[[T], Peeked]) -> A
             await asyncio.sleep(0)
 
 
-def _groups(context: RequestContext, scanned: list[DeadLetter]) -> list[tuple[Group, str]]:
-    """Returns each group with the address that shows only that group."""
+def _groups(scanned: list[DeadLetter]) -> list[tuple[Group, dict[str, str]]]:
+    """Returns each group with the fields of the filter that selects just that group."""
     groups = grouped(one.kind for one in scanned)[:GROUPS_MAX]
-    return [
-        (one, context.here(page="", **{"from": one.kind.source, "shape": one.kind.shape, "error": one.kind.error}))
-        for one in groups
-    ]
+    return [(one, LetterFilter.of_kind(one.kind).write()) for one in groups]
 
 
 async def _tasks(context: RequestContext, queue: Queue) -> list[MoveTask]:

@@ -25,7 +25,7 @@ from cqs.service.by_id import Change
 from cqs.service.peek import Peeked, peek
 
 from ..context import RequestContext
-from ..forms.filter import FIELDS, is_filtering, read_filter
+from ..forms.filter import FIELDS, describe_unused, is_filtering, read_filter
 from ..queries.home import read_home_status
 from ..snippets import ELLIPSIS, Params, Snippets, labelled_snippets, queue_url
 
@@ -77,6 +77,7 @@ async def show(context: RequestContext) -> web.StreamResponse:
         counts=None if is_rows else await _counts(context, queue),
         asked={name: context.query(name) for name in FIELDS},
         is_filtering=is_filtering(context),
+        unused=describe_unused(context),
         chips=[
             (f"{name}: {context.query(name)}", context.here(**_without(name))) for name in FIELDS if context.query(name)
         ],

@@ -94,11 +94,18 @@ async def show_kept(context: RequestContext) -> web.StreamResponse:
     """Lists the kept copies of the subscription `id`: the messages that it could not deliver, and holds to send again.
     Errors of `Recovery` pass through."""
     topic = (await find_topic(context, *READING)).topic
-    subscription, kept = topic.find_subscription(context.query("id")), None
+    subscription, kept, dead, problem = topic.find_subscription(context.query("id")), None, None, ""
     if subscription is not None:
-        kept = await build_recovery(context, topic, subscription).peek(ids.parse(context.query("after")), PAGE_SIZE)
+        recovery = build_recovery(context, topic, subscription)
+        kept = await recovery.peek(ids.parse(context.query("after")), PAGE_SIZE)
+        if subscription.dead_letter_arn and context.may("RedriveSubscription"):
+            try:
+                dead = await recovery.count_dead_letters()
+            except CqsError as error:
+                problem = str(error)
     after = ids.text_of(kept.after) if kept and kept.after else ""
-    return _page(context, "kept.html", _EMPTY, None, topic, subscription=subscription, kept=kept, after=after)
+    values = {"subscription": subscription, "kept": kept, "after": after, "dead": dead, "dead_problem": problem}
+    return _page(context, "kept.html", _EMPTY, None, topic, **values)
 
 
 async def show_publish(
@@ -116,7 +123,11 @@ async def show_publish(
 
 
 async def confirm_delete(context: RequestContext) -> web.StreamResponse:
-    return context.page("confirm_delete_topic.html", topic=(await find_topic(context, "DeleteTopic")).topic)
+    """Shows what goes with the topic. The waiting copies of up to PAGE_SIZE webhooks are counted."""
+    topic = (await find_topic(context, "DeleteTopic")).topic
+    webhooks = [one for one in topic.subscriptions if one.is_webhook]
+    waiting = sum([await count_waiting(context, topic, one) for one in webhooks[:PAGE_SIZE]])
+    return context.page("confirm_delete_topic.html", topic=topic, waiting=waiting)
 
 
 def write_fields(subscription: Subscription) -> dict[str, str]:

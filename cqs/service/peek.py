@@ -43,7 +43,7 @@ COLLECTED_MAX, PAGES_MAX = 1_000, 20
 
 class Filter(msgspec.Struct, frozen=True, kw_only=True):
     """Selects the messages that a peek returns. Every field that is not None must match. `text` is a part of the body,
-    as `contains` finds it."""
+    as `contains` finds it. An empty `group` or `tenant` selects the messages without one."""
 
     text: str | None = None
     message_id: str | None = None
@@ -56,7 +56,7 @@ class Filter(msgspec.Struct, frozen=True, kw_only=True):
 
     def admits(self, entry: Entry) -> bool:
         """Returns whether the entry's group and tenant match, which can be told without reading the message."""
-        return self.group in (None, entry.group) and (self.tenant is None or self.tenant == tenant_of(entry.group))
+        return self.group in (None, entry.group or "") and self.tenant in (None, tenant_of(entry.group))
 
     def matches(self, message: Message) -> bool:
         if self.message_id is not None and self.message_id not in _list_ids(message):

@@ -12,6 +12,7 @@ from cqs.admin.actions import redrive
 from cqs.service.by_id import resend
 from tests.console.hostile import let_through
 from tests.console.test_dead_letters import DEAD, bodies, job_ended, post_redrive
+from tests.console.test_redrive_scope import read_form
 from tests.console.test_tenants import JOBS
 from tests.protocol.test_pools import Jobs
 from tests.protocol.world import make_world
@@ -60,9 +61,9 @@ async def test_group_is_retried_without_other_tasks_or_errors(desk, jobs):
     await fail(jobs, "index", f"KeyError: 7\r\n{'long ' * 30}")
     await fail(jobs, "mail", "Timeout")
     page = await desk.get(f"{DEAD}/dead-letters")
-    fields = re.findall(r'name="(from|shape|error)" value="([^"]*)"', page.text)[:3]
+    asked = await desk.get(unescape(re.findall(r'href="/ADMIN([^"]*)">Retry group', page.text)[0]))
 
-    await post_redrive(desk, "matching", **{name: unescape(value) for name, value in fields})
+    await desk.post(f"{DEAD}/redrive", read_form(asked, 'id="redrive"'))
 
     job = await job_ended(desk)
     assert page.words.count("Retry group") == 3

@@ -3,17 +3,25 @@
 from __future__ import annotations
 
 import time
+from contextlib import suppress
 from typing import Any
 
 import click
 
 from cqs.client import CallFailed
+from cqs.commands.message_counts import MessageCounts, count_messages
+from cqs.commands.no_effect import warn_of_no_effect
+from cqs.commands.pause_notice import warn_if_paused
 from cqs.commands.progress import showing_progress
 from cqs.commands.server_command import Session, retrying_command
 from cqs.errors import NO_DEAD_LETTER_QUEUE
 from cqs.limits import MOVE_RATE_MAX
+from cqs.util.plural import counted
 
 POLL_S = 1.0
+SOURCES_MAX = 100
+"""How many of the queues to which messages may return are checked for a pause."""
+_ACTIVE = ("RUNNING", "CANCELLING")
 
 
 @retrying_command
@@ -26,7 +34,7 @@ POLL_S = 1.0
     "--wait",
     "is_waiting",
     is_flag=True,
-    help="Show progress until it is done; exits with 1 if it failed or was cancelled.",
+    help="Show progress until the task ends; exits with 1 if it failed, or was cancelled without --cancel.",
 )
 @click.option("--list", "is_listing", is_flag=True, help="Show the tasks of this queue, newest first.")
 @click.option("--cancel", "is_cancelling", is_flag=True, help="Cancel the running task of this queue.")
@@ -41,19 +49,70 @@ def command(
 ) -> None:
     """Move the messages of a dead-letter queue back to where they came from; list and cancel such tasks.
 
-    Expired jobs are dead-lettered again; `cqs resend` runs them.
+    Messages that are in flight or delayed stay. Expired jobs are dead-lettered again; `cqs resend` runs them.
     """
     source = session.client.queue_arn(queue)
-    if is_listing:
-        _show(session, _list_tasks(session, source))
-    elif is_cancelling:
-        _cancel(session, source)
+    if is_listing or is_cancelling:
+        warn_of_no_effect("with --cancel" if is_cancelling else "with --list", "target", "rate")
+        _manage(session, source, is_cancelling=is_cancelling, is_waiting=is_waiting, is_listing=is_listing)
+        return
+    url = session.client.queue_url(queue)
+    before = count_messages(session.client, url)
+    started = _start_task(session, source, None if target is None else session.client.queue_arn(target), rate)
+    _warn_of_pauses(session, url, target)
+    if is_waiting:
+        task = _wait(session, source)
+        _show(session, [task])
+        _warn_of_rest(session, url, count_messages(session.client, url))
+        _check_end(task, "COMPLETED")
     else:
-        started = _start_task(session, source, None if target is None else session.client.queue_arn(target), rate)
-        if is_waiting:
-            _wait(session, source)
+        session.report(started, started["TaskHandle"])
+        if before is not None:
+            session.warn(f"moving {counted(before.ready, 'message')}")
+            _warn_of_rest(session, url, before._replace(ready=0))
+
+
+def _manage(session: Session, source: str, *, is_cancelling: bool, is_waiting: bool, is_listing: bool) -> None:
+    """Cancels the running task, waits for its end and lists the tasks, in this order and as far as asked."""
+    tasks = _list_tasks(session, source)
+    is_active = any(task["Status"] in _ACTIVE for task in tasks)
+    handle = next((task["TaskHandle"] for task in tasks if task.get("TaskHandle")), None)
+    moved = 0
+    if is_cancelling and handle:
+        moved = session.client.call("CancelMessageMoveTask", TaskHandle=handle)["ApproximateNumberOfMessagesMoved"]
+    elif is_cancelling and not is_listing and not is_active:
+        raise CallFailed("no move task of this queue is running", "ResourceNotFoundException")
+    elif is_cancelling and not is_listing and not is_waiting:
+        raise CallFailed("the move task of this queue is being cancelled already; --list shows when it has ended")
+    if not is_active:
+        warn_of_no_effect("while no move task of this queue is running", "is_cancelling", "is_waiting")
+    ended = _wait(session, source) if is_waiting and is_active else None
+    if is_listing:
+        _show(session, _list_tasks(session, source) if is_cancelling or ended else tasks)
+    else:
+        moved = ended["ApproximateNumberOfMessagesMoved"] if ended else moved
+        session.report({"ApproximateNumberOfMessagesMoved": moved}, moved)
+    if ended:
+        _check_end(ended, "COMPLETED", *(["CANCELLED"] if is_cancelling else []))
+
+
+def _warn_of_pauses(session: Session, url: str, target: str | None) -> None:
+    warn_if_paused(session, url, "a redrive moves its messages anyway")
+    client = session.client
+    with suppress(CallFailed):
+        if target is None:
+            urls = client.call("ListDeadLetterSourceQueues", QueueUrl=url, MaxResults=SOURCES_MAX).get("queueUrls", [])
         else:
-            session.report(started, started["TaskHandle"])
+            urls = [client.queue_url(target)]
+        for one in urls:
+            warn_if_paused(session, one, "messages that go there are not delivered yet")
+
+
+def _warn_of_rest(session: Session, url: str, rest: MessageCounts | None) -> None:
+    if rest is not None and any(rest):
+        states = zip(rest, ("ready", "in flight", "delayed"), strict=True)
+        left = ", ".join(f"{count:,} {state}" for count, state in states if count)
+        session.warn(f"left in {url.rpartition('/')[2]}: {left}; a redrive takes only what is ready when it starts")
 
 
 def _start_task(session: Session, source: str, destination: str | None, rate: int | None) -> dict[str, Any]:
@@ -71,25 +130,18 @@ def _list_tasks(session: Session, source: str) -> list[dict[str, Any]]:
     return list(session.client.call("ListMessageMoveTasks", SourceArn=source, MaxResults=10)["Results"])
 
 
-def _cancel(session: Session, source: str) -> None:
-    tasks = _list_tasks(session, source)
-    handles = [task["TaskHandle"] for task in tasks if task.get("TaskHandle")]
-    if not handles and any(task["Status"] == "CANCELLING" for task in tasks):
-        raise CallFailed("the move task of this queue is being cancelled already; --list shows when it has ended")
-    if not handles:
-        raise CallFailed("no move task of this queue is running", "ResourceNotFoundException")
-    answer = session.client.call("CancelMessageMoveTask", TaskHandle=handles[0])
-    session.report(answer, answer["ApproximateNumberOfMessagesMoved"])
-
-
-def _wait(session: Session, source: str) -> None:
+def _wait(session: Session, source: str) -> dict[str, Any]:
+    """Shows the progress of the newest task, and returns it when it has ended."""
     with showing_progress() as show:
-        while (task := _list_tasks(session, source)[0])["Status"] in ("RUNNING", "CANCELLING"):
+        while (task := _list_tasks(session, source)[0])["Status"] in _ACTIVE:
             moved, total = task["ApproximateNumberOfMessagesMoved"], task.get("ApproximateNumberOfMessagesToMove", "?")
             show(f"moved {moved} of {total}")
             time.sleep(POLL_S)
-    _show(session, [task])
-    if task["Status"] != "COMPLETED":
+    return task
+
+
+def _check_end(task: dict[str, Any], *expected: str) -> None:
+    if task["Status"] not in expected:
         raise CallFailed(f"the move is {task['Status']}: {task.get('FailureReason', 'see --list')}")
 
 

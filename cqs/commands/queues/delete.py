@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 import click
 
+from cqs.commands.message_counts import describe_size
 from cqs.commands.no_effect import warn_of_no_effect
 from cqs.commands.parameters import read_words
 from cqs.commands.server_command import Session, confirmed, server_command
@@ -22,7 +23,8 @@ def command(session: Session, queue: str, handles: Sequence[str], is_sure: bool)
     """
     client = session.client
     if not handles:
-        confirmed(is_sure, f"deleting the queue {queue} and all it holds")
+        size = "" if is_sure else describe_size(client, queue)
+        confirmed(is_sure, f"deleting the queue {queue}{size} and all it holds")
         client.call("DeleteQueue", QueueUrl=(url := client.queue_url(queue)))
         done: dict[str, object] = {"QueueDeleted": True}
     else:

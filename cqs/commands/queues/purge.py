@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import click
 
+from cqs.commands.message_counts import describe_size
 from cqs.commands.server_command import Session, confirmed, server_command
 
 
@@ -12,7 +13,8 @@ from cqs.commands.server_command import Session, confirmed, server_command
 @click.option("--yes", "is_sure", is_flag=True, help="Confirm the purge.")
 def command(session: Session, queue: str, is_sure: bool) -> None:
     """Delete all messages of a queue."""
-    confirmed(is_sure, f"purging {queue}")
+    size = "" if is_sure else describe_size(session.client, queue)
+    confirmed(is_sure, f"purging {queue}{size}")
     url = session.client.queue_url(queue)
     session.client.call("PurgeQueue", QueueUrl=url)
     if session.is_json:

@@ -7,6 +7,7 @@ the server holds so that it can be sent again.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import Any
 
 import click
@@ -79,7 +80,12 @@ def redrive(session: Session, topic: str, subscriber: str, is_dead: bool) -> Non
 def purge(session: Session, topic: str, subscriber: str, is_sure: bool) -> None:
     """Delete the copies that are kept for SUBSCRIBER."""
     warn_of_no_effect("here: the command prints nothing", "form")
-    confirmed(is_sure, f"deleting the copies that are kept for {mask_password(subscriber)}")
+    size = ""
+    if not is_sure:
+        with suppress(CqsError):
+            arn = find_subscription(session.client, topic, subscriber)
+            size = f" ({session.client.call('PeekKeptCopies', SubscriptionArn=arn, MaxResults=0)['Kept']:,} now)"
+    confirmed(is_sure, f"deleting the copies that are kept for {mask_password(subscriber)}{size}")
     session.client.call("PurgeKeptCopies", SubscriptionArn=find_subscription(session.client, topic, subscriber))
 
 

@@ -34,6 +34,7 @@ from cqs.queue import Queue
 from cqs.service import revisibility
 from cqs.service.engine import Engine
 from cqs.service.moves import tasks as move_tasks
+from cqs.service.moves.pace import size_batch, time_batch_ms
 from cqs.service.moves.table import ACTIVE, source_of
 from cqs.service.pools import rules as pool_rules
 from cqs.sharding.shard import shard_of
@@ -51,8 +52,6 @@ LEASE_MS = 60_000
 """How long taken messages stay hidden if a step never finishes; far longer than a step takes."""
 HELD_POLL_MS = 1_000
 """How often a runner looks again for messages that a mover that died has taken."""
-STEPS_A_SECOND = 4
-"""The batches per second of a task with a rate limit, so that the rate is even and a cancel takes effect soon."""
 SAVE_EVERY = 1_000
 """Messages between two saves of the progress if the task has no rate."""
 GRACE_S = 2.0
@@ -160,7 +159,7 @@ async def step(engine: Engine, handle: str, held_until_ms: int = 0) -> int | Non
         return None
     if after.moved // SAVE_EVERY > task.moved // SAVE_EVERY or (task.rate_max and after.moved > task.moved):
         await engine.store.save_move_task(after)
-    due_ms = (after.moved - task.moved) * 1000 // task.rate_max if task.rate_max else 0
+    due_ms = time_batch_ms(task.rate_max, after.moved - task.moved)
     return max(0, due_ms - round((engine.clock.monotonic_s() - began_s) * 1_000))
 
 
@@ -179,9 +178,8 @@ def _status(engine: Engine, task: MoveTask, source: Queue | None, now_ms: int) -
 
 async def _move_some(engine: Engine, source: Queue, task: MoveTask, held_until_ms: int) -> tuple[MoveStatus, str]:
     """Takes and moves one batch. Returns RUNNING, or how and why the task ends after it."""
-    evenly = max(1, task.rate_max // STEPS_A_SECOND) if task.rate_max else BATCH_MAX
     request = TakeRequest(
-        count_max=min(BATCH_MAX, evenly, task.to_move - task.moved),
+        count_max=min(size_batch(task.rate_max, task.moved, BATCH_MAX), task.to_move - task.moved),
         visibility_ms=LEASE_MS,
         retention_ms=source.settings.retention_ms,
         in_flight_max=_UNBOUNDED,
@@ -235,14 +233,14 @@ async def _finish_on_cancel(work: Coroutine[object, object, _T]) -> _T:
 
 async def move_batch(engine: Engine, source: Queue, task: MoveTask, received: Sequence[Received]) -> str:
     """Moves the messages taken from the shard `source`, and counts them in the table. Returns why the task must fail,
-    or "". Messages without a target queue become ready again. Raises CqsError if the store or cache failed; what was
-    not moved then becomes ready again, too."""
+    or "". Messages without a target queue become ready again, and so do those that a cancel overtakes. Raises CqsError
+    if the store or cache failed; what was not moved then becomes ready again, too."""
     transfer, pending = engine.coherence.transfer, {one.address: one for one in received}
     failure = ""
     try:
         async with transfer.movers:
             async for messages in transfer.read_contents(source, received):
-                if _explain_damage(engine, source, pending, messages):
+                if _is_cancelling(engine, task) or _explain_damage(engine, source, pending, messages):
                     break
                 failure = await _move_part(engine, source, task, messages, pending) or failure
     except CqsError:
@@ -250,6 +248,11 @@ async def move_batch(engine: Engine, source: Queue, task: MoveTask, received: Se
         raise
     await transfer.release(source, pending.values())
     return _explain_damage(engine, source, pending, ()) or failure
+
+
+def _is_cancelling(engine: Engine, task: MoveTask) -> bool:
+    present = engine.moves.get(task.handle)
+    return present is not None and present.status is MoveStatus.CANCELLING
 
 
 def _explain_damage(engine: Engine, source: Queue, pending: dict[int, Received], read: Sequence[Message]) -> str:

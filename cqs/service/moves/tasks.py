@@ -5,7 +5,7 @@ their queues or to another queue, in the background.
                 └──► RUNNING ─────────────────────────────────────────────► COMPLETED
                         │  └────── a queue to move to is gone ────────────► FAILED
                  cancel ▼
-                    CANCELLING ────── the current batch is done ──────────► CANCELLED
+                    CANCELLING ────── the current write is done ──────────► CANCELLED
 
 Tasks are saved, so that they resume after a restart. Any node starts, lists and cancels them; the leader executes them
 (`cqs.service.moves.runner`).
@@ -168,9 +168,9 @@ async def _lock_source(engine: Engine, task: MoveTask) -> AsyncIterator[None]:
 
 
 async def cancel(engine: Engine, handle: str) -> int:
-    """Asks a task to stop. Returns how many messages the task has moved so far; the current batch may still add to it.
-    Idempotent while the task is ending. Raises InvalidParameterValue for an invalid handle, ResourceNotFound if there
-    is no such task or it has ended, StoreUnavailable, OutcomeUnknown."""
+    """Asks a task to stop. Returns how many messages the task has moved so far; a write in progress may still add to
+    it. Idempotent while the task is ending. Raises InvalidParameterValue for an invalid handle, ResourceNotFound if
+    there is no such task or it has ended, StoreUnavailable, OutcomeUnknown."""
     _source(engine, source_arn_of(handle))
     await _load(engine)
     task = engine.moves.get(handle)

@@ -30,7 +30,7 @@ from cqs.errors import InvalidParameterValue, ServiceUnavailable, SqsError
 from cqs.identity import Caller, Mode
 from cqs.message import Attribute, Message
 from cqs.queue import Queue, QueueName, Settings, name_of_arn
-from cqs.service import counts, message_rules, peek, queues, send
+from cqs.service import counts, matches, message_rules, peek, queues, send
 from cqs.service.engine import Engine
 from cqs.service.message_rules import MessageInput
 from cqs.service.peek import Peeked
@@ -112,6 +112,11 @@ class Recovery:
         await self._find_target("PurgeKeptCopies", "PurgeQueue")
         if source := await self._find_kept():
             await queues.purge(self.engine, source)
+
+    async def count_dead_letters(self) -> matches.Matches:
+        """Counts the dead letters that `redrive` would send. Also raises InvalidParameterValue as it does."""
+        source = await self._find_dead_letters(await self._find_target("RedriveSubscription", "SendMessage"))
+        return await matches.count(self.engine, source, self._is_own)
 
     async def redrive(self, after: int | None, *, is_dead_letters: bool = False) -> Redriven:
         """Sends one page, the oldest first. Also raises InvalidParameterValue if the queue takes no copy at all, or the

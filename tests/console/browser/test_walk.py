@@ -39,6 +39,7 @@ MORE = (
     f"/q/{ACCOUNT}/orders/messages?state=delayed",
     f"/q/{ACCOUNT}/orders/messages?text=order&json=customer.name",
     f"/q/{ACCOUNT}/orders-dead/dead-letters",
+    f"/q/{ACCOUNT}/orders-dead/redrive?from=orders&without=error",
     f"/q/{ACCOUNT}/ledger.fifo",
     f"/q/{ACCOUNT}/ledger.fifo/settings",
     f"/q/{ACCOUNT}/ledger.fifo/send",

@@ -60,7 +60,8 @@ async def test_a_copy_that_is_refused_again_stays_until_it_is_purged(shell):
     await topic(shell, "publish", "t", "\x01")
 
     assert "1 refused again" in str((await shell.run("topic", "redrive", "t", "orders")).exception)
-    assert (await shell.run("topic", "purge", "t", "orders")).exit_code == 2
+    unconfirmed = await shell.run("topic", "purge", "t", "orders")
+    assert (unconfirmed.exit_code, "(1 now)" in unconfirmed.stderr) == (2, True)
     assert [one["Body"] for one in await shell.json("topic", "kept", "t", "orders")] == ["\x01"]
     await topic(shell, "purge", "t", "orders", "--yes")
     assert await shell.json("topic", "kept", "t", "orders") == []

@@ -8,13 +8,14 @@ from collections.abc import Sequence
 import pytest
 
 from cqs import ids, limits
-from cqs.cache.interface import TakeRequest
+from cqs.cache.interface import State, TakeRequest
 from cqs.errors import CacheUnavailable, OutcomeUnknown, StoreUnavailable
 from cqs.message import Attribute, Message
 from cqs.queue import Queue
 from cqs.service import delete, queues
 from cqs.service.moves import tasks as move_tasks
 from cqs.service.moves.runner import BUG, LEASE_MS, NO_QUEUE, NO_SOURCE, TOO_LONG, step
+from cqs.service.peek import peek
 from cqs.service.receive import ReceiveRequest, receive
 from cqs.service.send import MessageInput, send
 from cqs.sharding.shard import shard_of
@@ -196,6 +197,39 @@ async def test_rate_is_kept(rate: int, least_ms: int) -> None:
 
     assert bench.clock.now_ms() - started_ms == least_ms
     assert (await bench.counts(orders)).ready == 10
+
+
+@pytest.mark.parametrize("rate", [1, 3, 9, 11])
+async def test_no_second_has_more_than_the_rate(rate: int) -> None:
+    bench = await make_bench()
+    orders, dead = await one_pair(bench)
+    for _ in range(3):
+        await bench.send(dead, *map(str, range(10)))
+
+    await move_tasks.start(bench.engine, dead.arn, orders.arn, rate)
+    await carry_out(bench)
+
+    sent_ms = sorted(one.message.sent_ms for one in (await peek(bench.engine, orders, State.READY, count_max=30)).found)
+    assert len(sent_ms) == 30
+    assert all(1_000 <= later - first < 1_010 for first, later in zip(sent_ms, sent_ms[rate:], strict=False))
+
+
+async def test_batch_that_was_taken_before_a_cancel_stays(monkeypatch: pytest.MonkeyPatch) -> None:
+    bench = await make_bench()
+    orders, dead = await one_pair(bench, "one", "two")
+    handle = await move_tasks.start(bench.engine, dead.arn, "", 0)
+    take = bench.engine.coherence.transfer.take
+
+    async def take_and_cancel(shard: Queue, request: TakeRequest) -> object:
+        taken = await take(shard, request)
+        assert await move_tasks.cancel(bench.engine, handle) == 0
+        return taken
+
+    monkeypatch.setattr(bench.engine.coherence.transfer, "take", take_and_cancel)
+    await carry_out(bench)
+
+    assert (newest(bench, dead).status, newest(bench, dead).moved) == (MoveStatus.CANCELLED, 0)
+    assert ((await bench.counts(dead)).ready, (await bench.counts(orders)).ready) == (2, 0)
 
 
 async def test_running_runner_finds_new_tasks_and_cancels_them() -> None:

@@ -1,0 +1,84 @@
+"""Confirmation before a redrive: how many dead letters it will move, where to, and which will stay."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterable
+
+from aiohttp import web
+
+from cqs.limits import MOVE_RATE_MAX
+from cqs.queue import Queue
+from cqs.service import counts, matches
+
+from ..context import RequestContext
+from ..forms.letter_filter import read_letter_filter
+from ..forms.parse import BadInput
+from ..forms.queue import to_arn
+
+NEEDED = {
+    "all": ("StartMessageMoveTask",),
+    "chosen": ("ResendMessage", "DeleteMessage"),
+    "matching": ("PeekMessages", "ResendMessage", "DeleteMessage"),
+}
+"""The permissions that each kind of redrive needs on the dead-letter queue. Sending is checked for each target."""
+PAUSED_NAMED_MAX = 3
+
+
+async def confirm(context: RequestContext) -> web.StreamResponse:
+    """Counts the dead letters that match the URL, or all of them, and offers to move them. Raises BadInput,
+    AccessDenied, CacheUnavailable, StoreUnavailable."""
+    engine, wanted = context.console.engine, read_letter_filter(context.query)
+    which = "matching" if wanted.is_filtering or context.query("which") == "matching" else "all"
+    queue, *_ = [context.queue(one) for one in NEEDED[which]]
+    target = find_target(context, queue, context.query("target").strip())
+    held = await counts.count(engine, queue)
+    everything = matches.Matches(held.ready, held.ready, is_whole=True)
+    return context.page(
+        "confirm_redrive.html",
+        queue=queue,
+        tab="dead",
+        which=which,
+        wanted=wanted,
+        target=target,
+        held=held,
+        matches=everything if which == "all" else await matches.count(engine, queue, wanted.matches),
+        pauses=describe_pauses(context, queue, list_targets(context, queue, target, wanted.source)),
+        rate_max=MOVE_RATE_MAX,
+        back=context.links.queue(queue, "dead-letters", **wanted.write()),
+    )
+
+
+def find_target(context: RequestContext, queue: Queue, name: str) -> Queue | None:
+    """Returns the queue that a redrive from `queue` names, or None for an empty name. Raises BadInput, AccessDenied."""
+    if not name:
+        return None
+    target = context.console.engine.registry.of_arn(to_arn(name, queue.key, queue.region))
+    if target is None or not context.viewer.sees(target.account):
+        raise BadInput("Redrive to: there is no such queue.")
+    context.queue_named(target.key, "SendMessage")
+    if target.key == queue.key:
+        raise BadInput("Redrive to: that is the queue itself.")
+    return target
+
+
+def list_targets(context: RequestContext, queue: Queue, target: Queue | None, source: str | None) -> list[Queue]:
+    """Returns the queues to which a redrive may send: its target, or else those whose dead letters it selects."""
+    if target is not None:
+        return [target]
+    return [
+        one for one in context.console.engine.registry.sources(queue, "", sys.maxsize) if source in (None, one.name)
+    ]
+
+
+def describe_pauses(context: RequestContext, queue: Queue | None, targets: Iterable[Queue | None]) -> list[str]:
+    """Returns a sentence if the queue that a redrive empties is paused, and one if any of its targets are."""
+    told = []
+    if queue is not None and queue.is_paused(context.now_ms):
+        told.append(f"{queue.name} is paused, which does not stop a redrive.")
+    names = [one.name for one in targets if one and one.is_paused(context.now_ms) and context.viewer.sees(one.account)]
+    if names:
+        more = f" and {len(names) - PAUSED_NAMED_MAX:,} more" if len(names) > PAUSED_NAMED_MAX else ""
+        subject = f"{', '.join(names[:PAUSED_NAMED_MAX])}{more} {'is' if len(names) == 1 else 'are'}"
+        told.append(f"{subject} paused: messages that go there are not delivered until the pause ends.")
+    return told
