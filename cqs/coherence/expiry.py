@@ -43,7 +43,7 @@ from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
 from cqs.store.damage import Damaged
 from cqs.store.interface import Stored
-from cqs.util.failures import Work, isolate
+from cqs.util.failures import Work, isolate, report_progress
 from cqs.util.loops import Loop
 
 DELETED_AT_ONCE = 500
@@ -170,6 +170,7 @@ class Expiry(Mechanism):
         async with self._removing:
             postponed: set[int] = set()
             while (storage_id := next((one for one in self.pending if one not in postponed), None)) is not None:
+                report_progress()
                 queue, addresses = self.pending[storage_id]
                 batch, is_done = list(islice(addresses, DELETED_AT_ONCE)), False
                 for address in batch:

@@ -17,18 +17,14 @@ from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-import structlog
-
 from cqs.audit.intent import IntentLog
 from cqs.coherence.settling import find_generation
 from cqs.coherence.shared import Mechanism
-from cqs.errors import CqsError
 from cqs.queue import Queue
 from cqs.store.damage import Damaged
-from cqs.util.failures import Work
+from cqs.util.failures import Work, isolate
 
 BATCHES_MAX = 1_000
-_log = structlog.get_logger("cqs.journal")
 _WORK = Work("missing messages", "The journal does not record which messages are gone from the store.")
 
 
@@ -65,9 +61,7 @@ class MissingMessages(Mechanism):
         assert self.log is not None
         while self._batches:
             queue, addresses = self._batches.popleft()
-            try:
+            with isolate(queue.name, "missing_messages_unconfirmed"):
                 gone = set(addresses) - await self.store.filter_stored(queue, addresses)
                 if gone and await find_generation(self.store, queue) is not None:
                     self.log.record_missing(queue, sorted(gone))
-            except CqsError as error:
-                _log.debug("missing_messages_unconfirmed", queue=queue.name, reason=str(error))

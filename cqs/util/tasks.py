@@ -19,6 +19,8 @@ TASKS_MAX = 1_000
 TURNS_AT_ONCE, TURNS_WAITING_MAX = 8, 10_000
 """How many tasks of `start_in_turn` may run at once, and how many may be queued."""
 DRAIN_S_MAX = 5.0
+SILENT_S_MAX = 300.0
+"""How long a task may go without `report_progress` before it counts as hanging."""
 
 
 class Background:
@@ -74,7 +76,8 @@ class Background:
             self._next_turns()
 
     async def _guard(self, kind: Work, name: str, work: Coroutine[object, object, None]) -> None:
-        with track(Run(self.failures, kind, name)):
+        with track(Run(self.failures, kind, name, step_s_max=SILENT_S_MAX)) as run:
+            run.begin_step()
             try:
                 await work
             except Exception as error:

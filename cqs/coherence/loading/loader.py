@@ -170,6 +170,7 @@ class Loader(Mechanism):
         oldest_ms = load.now_ms - queue.settings.retention_ms
         began_ms, is_lost = self.faults.clock.now_ms(), self.faults.has_seen(queue)
         async for page in self.store.scan(queue, load.overflow.start if load.overflow else 0):
+            report_progress()
             self.activity.add(queue)
             found = page
             if load.is_top_up:

@@ -34,7 +34,7 @@ from cqs.coherence.shared import Mechanism
 from cqs.errors import CacheUnavailable, CqsError
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
-from cqs.util.failures import Work, report_success
+from cqs.util.failures import Work, report_progress, report_success
 from cqs.util.tasks import TURNS_WAITING_MAX
 
 STEP, STEPS_MAX = 20_000, 6
@@ -162,6 +162,7 @@ class TopUps(Mechanism):
             await self._amend(queue, summary.state.epoch, 0, self.clock.now_ms() + COUNT_MS, tries=1)
             oldest_ms = self.clock.now_ms() - queue.settings.retention_ms
             async for page in self.store.scan(queue, 0, end, has_leases=False):
+                report_progress()
                 missing += sum(one.sent_ms > oldest_ms or one.address >= window.overflow.start for one in page)
             await self._amend(queue, summary.state.epoch, missing, None, tries=AMENDS_MAX)
         finally:

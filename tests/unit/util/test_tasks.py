@@ -9,9 +9,10 @@ import pytest
 
 from cqs.errors import StoreUnavailable
 from cqs.sharding.shard import shard_of
+from cqs.testing.clock import ManualClock
 from cqs.util import tasks as background_module
-from cqs.util.failures import Work
-from cqs.util.tasks import TURNS_AT_ONCE, Background
+from cqs.util.failures import LASTING_S, Failures, Work
+from cqs.util.tasks import SILENT_S_MAX, TURNS_AT_ONCE, Background
 from tests.engine import make_bench
 from tests.waiting import yield_until
 
@@ -127,3 +128,19 @@ async def test_a_cache_that_lost_all_queues_is_filled_a_few_at_a_time() -> None:
 
     assert most == TURNS_AT_ONCE
     assert [(await bench.counts(queue)).in_flight for queue in queues] == [1] * len(queues)
+
+
+async def test_a_task_that_hangs_is_a_trouble_until_it_ends():
+    clock, go_on = ManualClock(), asyncio.Event()
+    with Failures(clock.monotonic_s).collect() as failures:
+        background = Background()
+    assert not await background.wait_for(KIND, "hanging", go_on.wait(), 0.0)
+
+    seen = []
+    for pause_s in (SILENT_S_MAX + 1, LASTING_S / 2, LASTING_S / 2):
+        await clock.sleep(pause_s)
+        seen.append([one.works for one in failures.list_troubles()])
+    go_on.set()
+    await background.drain()
+
+    assert (seen, failures.list_troubles()) == ([[], [], [(KIND,)]], [])
