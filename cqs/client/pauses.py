@@ -7,6 +7,7 @@ from typing import Any
 
 import msgspec
 
+from cqs.client.actions import Actions
 from cqs.client.blocking import Client
 from cqs.clock import SystemClock
 from cqs.options.table import PAUSED
@@ -25,8 +26,13 @@ def read_pauses(client: Client, url: str, answer: Mapping[str, Any] | None = Non
     if answer is None:
         answer = client.call("GetQueueAttributes", **ask_for_pauses(url))
     if "Pauses" in answer:
-        return msgspec.convert(answer["Pauses"], list[QueuePause])
+        return list_told_pauses(answer)
     return list_tagged_pauses(client.call("ListQueueTags", QueueUrl=url).get("Tags", {}))
+
+
+def list_told_pauses(answer: Mapping[str, Any]) -> list[QueuePause]:
+    """Returns the pauses in the answer to `ask_for_pauses`."""
+    return msgspec.convert(answer.get("Pauses", []), list[QueuePause])
 
 
 def list_tagged_pauses(tags: Mapping[str, str]) -> list[QueuePause]:
@@ -38,3 +44,10 @@ def list_tagged_pauses(tags: Mapping[str, str]) -> list[QueuePause]:
 def find_end_ms(pauses: Sequence[QueuePause]) -> int:
     """Returns when the last of the pauses ends, which may be UNTIL_RESUMED, or 0 if there are none."""
     return max((one.paused_until or UNTIL_RESUMED for one in pauses), default=0)
+
+
+async def fetch_pause_end(client: Actions, url: str) -> int:
+    """Returns when the queue's pause ends, or 0 if the server tells of none. It does not read the tag, which SQS and a
+    strict server store without obeying it. Raises CallFailed."""
+    answer = await client.call("GetQueueAttributes", **ask_for_pauses(url))
+    return find_end_ms(list_told_pauses(answer))

@@ -18,6 +18,8 @@ before it frees that key.
 A distant tick would outlive the pool's retention. Until it is near, its key is held by a reminder: the same job, but
 due earlier, and sent anew by each worker that receives it. A reminder expires before its tick, so an older worker that
 knows no reminders does not run it, and then enqueues the tick itself.
+
+No ticks are enqueued for the time in which the pool is paused, so a pause has the effect of an outage.
 """
 
 from __future__ import annotations
@@ -25,6 +27,7 @@ from __future__ import annotations
 import itertools
 import uuid
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from urllib.parse import quote
 
@@ -32,6 +35,7 @@ import structlog
 from msgspec.structs import replace
 
 from cqs.client import AsyncClient, CallFailed
+from cqs.client.pauses import fetch_pause_end
 from cqs.consumer.definitions.handler import Body, Handler
 from cqs.consumer.definitions.schedule import PERIODIC_ZONE, Schedule
 from cqs.consumer.job import PreparedJob
@@ -65,17 +69,21 @@ class Scheduler:
         pass
 
     def run_once(self) -> float:
-        self.enqueue(datetime.now(UTC))
+        paused_until_ms = 0
+        with suppress(CqsError):  # `enqueue` reports a server that fails.
+            paused_until_ms = self._producer.call_sync(self._pool, fetch_pause_end)
+        self.enqueue(datetime.now(UTC), paused_until_ms)
         return INTERVAL_S
 
     def stop(self) -> None:
         self._log_downtime()
 
-    def enqueue(self, now: datetime) -> None:
+    def enqueue(self, now: datetime, paused_until_ms: int = 0) -> None:
         self._started = self._started or now
         self._log_downtime()
         schedules, failed = self._list_schedules(), {}
         jobs = [job for task in schedules for job in prepare_ticks(self._handlers[task], now)]
+        jobs = [job for job in jobs if job.tick_ms >= paused_until_ms]
         for job, result in zip(jobs, self._producer.send_all_sync(jobs, INTERVAL_S), strict=True):
             tick, last = _to_time(job.tick_ms), self._enqueued_until.get(job.task, self._started + NEAREST)
             if isinstance(result, CqsError):

@@ -11,6 +11,7 @@ from cqs.auth.topics import MISSING, SERVICE, find_problem, may_call
 from cqs.config import Config, Loaded
 from cqs.errors import AccessDenied
 from cqs.identity import Mode
+from cqs.options.pause_end import describe_pause
 from cqs.options.tag_names import describe_unused_tags
 from cqs.queue import Queue, QueueName, name_of_arn
 from cqs.service.topics import problems
@@ -37,6 +38,14 @@ def check_queues(queues: Sequence[Queue]) -> Iterator[Finding]:
             yield warning(part, text, "create that queue, or change the RedrivePolicy")
         for text in describe_unused_tags(queue.name, queue.tags):
             yield warning(part, text, "remove it with `cqs set --untag`")
+
+
+def check_pauses(queues: Sequence[Queue], now_ms: int) -> Iterator[Finding]:
+    """Yields a warning for each paused queue."""
+    for queue in queues:
+        if queue.is_paused(now_ms):
+            text = describe_pause(queue.name, queue.paused_until_ms)
+            yield warning(f"queue {queue.arn}", text, "resume it before its messages expire")
 
 
 def check_encryption(loaded: Loaded[Config], queues: Sequence[Queue]) -> Iterator[Finding]:

@@ -10,6 +10,7 @@ from cqs.clock import Clock
 from cqs.config import Config, Loaded
 from cqs.doctor.catalog_checks import (
     check_encryption,
+    check_pauses,
     check_policies,
     check_queues,
     check_subscriptions,
@@ -54,6 +55,7 @@ async def examine(loaded: Loaded[Config], clock: Clock) -> list[Finding]:
         findings.append(await asyncio.to_thread(check_public_url, url, is_running=is_running))
     if stored is not None:
         findings += check_queues(stored.queues)
+        findings += check_pauses(stored.queues, clock.now_ms())
         findings += check_keys(loaded, stored.identities)
         findings += check_encryption(loaded, stored.queues)
         findings += check_policies(stored, Mode(config.security.auth), config.behaviour.account)

@@ -171,8 +171,3 @@ FIFO_SWITCHES = [name for name, one in ATTRIBUTES.items() if one.fits is Fits.FI
 """The boolean attributes of FIFO queues. On a standard queue, SQS calls them unknown even if they are false."""
 POOL_TAGS = [one for one in TAGS.values() if one.fits is Fits.POOLS]
 AUTOSCALER_TAGS = {name: one for name, one in TAGS.items() if one.fits is Fits.AUTOSCALED}
-
-
-def is_tagged_paused(tags: Mapping[str, str], now_ms: int) -> bool:
-    """Returns whether a queue's tags ask for a pause that is not over yet. A server asks `Queue.is_paused` instead."""
-    return (PAUSED.find(tags) or 0) > now_ms

@@ -278,6 +278,7 @@ class GetNodeStatisticsResult(Output, frozen=True, kw_only=True, gc=False):
     home: Home | None = None
     started_timestamp: int
     queues: int
+    paused_queues: int = 0
     connections: int
     totals: QueueStatistics
     actions: dict[str, ActionStatistics] = {}

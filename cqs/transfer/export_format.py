@@ -2,7 +2,8 @@
 
     {"Type":"Export","Version":1}                                      2 with topics, 3 with a Protocol, 4 with copies
     {"Type":"Queue","Name":…,"Arn":…,"Attributes":{…},"Tags":{…}}      every queue, before the first message; a pool
-                                                                       also has "Tenants":{NAME:{"Weight":…},…}
+                                                                       also has "Tenants":{NAME:{"Weight":…},…}; with
+                                                                       an untagged "Pause", the version is 5
     {"Type":"Topic",…as a queue…,"Subscriptions":[{"Endpoint":…,"Attributes":{…}}]}   also before the first message;
                                                                        "Protocol" too, unless it is sqs
     {"Type":"Message","Queue":…,"Message":{…}}                         as ExportMessages shows it
@@ -25,16 +26,17 @@ from hashlib import sha256
 import msgspec
 from msgspec import UNSET, UnsetType
 
+from cqs.client.pauses import find_end_ms, list_tagged_pauses
 from cqs.clock import SystemClock
 from cqs.errors import CqsError
-from cqs.options.table import is_tagged_paused
 from cqs.shapes.extensions import PeekedMessage
+from cqs.shapes.pause import QueuePause
 from cqs.topic import SQS
 from cqs.transfer.pool_calls import OwnLimits
 from cqs.util.json_syntax import find_mistake_in_line
 from cqs.util.plural import counted
 
-VERSION, VERSION_WITH_TOPICS, VERSION_WITH_PROTOCOLS, VERSION_WITH_COPIES = 1, 2, 3, 4
+VERSION, VERSION_WITH_TOPICS, VERSION_WITH_PROTOCOLS, VERSION_WITH_COPIES, VERSION_WITH_PAUSES = 1, 2, 3, 4, 5
 
 
 class BadLine(CqsError):
@@ -64,15 +66,22 @@ class QueueLine(_Line, frozen=True, tag="Queue"):
     attributes: dict[str, str] = {}
     tags: dict[str, str] = {}
     tenants: dict[str, OwnLimits] | UnsetType = UNSET
+    pause: QueuePause | UnsetType = UNSET
+    """Its untagged pause."""
 
     @property
     def is_pool(self) -> bool:
         return self.tags.get("cqs:pool") == "true"
 
     @property
+    def untagged_left_ms(self) -> int:
+        """How much longer its untagged pause lasts, or 0."""
+        return max(0, find_end_ms([self.pause]) - SystemClock().now_ms()) if self.pause else 0
+
+    @property
     def is_paused(self) -> bool:
-        """Whether its tags ask for a pause that is not over yet."""
-        return is_tagged_paused(self.tags, SystemClock().now_ms())
+        """Whether it has a pause that is not over yet."""
+        return bool(self.untagged_left_ms or list_tagged_pauses(self.tags))
 
 
 class SubscriptionEntry(msgspec.Struct, frozen=True, rename="pascal"):
@@ -143,8 +152,10 @@ Line = Header | QueueLine | TopicLine | MessageLine | CopyLine | End
 _decode = msgspec.json.Decoder(Line).decode
 
 
-def choose_version(topics: Sequence[TopicLine], *, has_copies: bool) -> int:
-    """Returns the oldest version of the format that can hold these topics and copies."""
+def choose_version(topics: Sequence[TopicLine], *, has_copies: bool, has_pauses: bool) -> int:
+    """Returns the oldest version of the format that can hold these topics, copies and untagged pauses."""
+    if has_pauses:
+        return VERSION_WITH_PAUSES
     if has_copies:
         return VERSION_WITH_COPIES
     if any(not one.is_queue for topic in topics for one in topic.subscriptions):
@@ -198,8 +209,8 @@ def decode_lines(texts: Iterable[str], on_change: Callable[[], None] | None = No
 def _find_fault(previous: Line | None, line: Line) -> str:
     match previous, line:
         case None, Header(version=version):
-            if not VERSION <= version <= VERSION_WITH_COPIES:
-                return f"the format has version {version}, and this cqs reads {VERSION} to {VERSION_WITH_COPIES}"
+            if not VERSION <= version <= VERSION_WITH_PAUSES:
+                return f"the format has version {version}, and this cqs reads {VERSION} to {VERSION_WITH_PAUSES}"
         case None, _:
             return "not the start of an export"
         case (End(), _) | (_, Header()):

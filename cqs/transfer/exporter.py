@@ -18,6 +18,7 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from cqs.client import CallFailed, Client
+from cqs.client.pauses import ask_for_pauses, list_told_pauses
 from cqs.errors import CqsError
 from cqs.topic import EMAIL_PROTOCOLS, WEBHOOK_PROTOCOLS, is_masked
 from cqs.transfer import Notify
@@ -98,7 +99,12 @@ class Exporter:
                 file.write(text)
                 checksum.update(normalize(text))
 
-        add(Header(choose_version(plan.topics, has_copies=bool(plan.undelivered))), *plan.queues.values(), *plan.topics)
+        has_pauses = any(one.pause for one in plan.queues.values())
+        version = choose_version(plan.topics, has_copies=bool(plan.undelivered), has_pauses=has_pauses)
+        for queue in plan.queues.values():
+            if queue.is_paused:
+                self.warn(f"{queue.name} is paused, and an import will create it paused")
+        add(Header(version), *plan.queues.values(), *plan.topics)
         with _explaining_other_servers():
             for line in self._list_messages(plan) if plan.has_messages else ():
                 add(line)
@@ -227,7 +233,9 @@ def _describe_all(client: Client, urls: Sequence[str]) -> dict[str, QueueLine]:
 
 
 def _describe(client: Client, url: str) -> QueueLine:
-    attributes = client.call("GetQueueAttributes", QueueUrl=url, AttributeNames=["All"])["Attributes"]
+    answer = client.call("GetQueueAttributes", **ask_for_pauses(url, ["All"]))
+    pause = next((one for one in list_told_pauses(answer) if one.untagged), UNSET)
+    attributes = answer["Attributes"]
     arn = attributes.pop("QueueArn")
     settable = {
         name: value
@@ -236,4 +244,4 @@ def _describe(client: Client, url: str) -> QueueLine:
     }
     tags = client.call("ListQueueTags", QueueUrl=url).get("Tags", {})
     tenants = read_own_limits(client, url) if "cqs:pool" in tags else {}
-    return QueueLine(arn.rpartition(":")[2], arn, settable, tags, tenants or UNSET)
+    return QueueLine(arn.rpartition(":")[2], arn, settable, tags, tenants or UNSET, pause)

@@ -8,15 +8,19 @@ UNFINISHED, by which the repeat of an interrupted import tells it from one that 
 from __future__ import annotations
 
 import json
+import math
 import re
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from typing import Protocol
 
-from cqs.client import Client
+from cqs.client import CallFailed, Client
+from cqs.client.pauses import find_end_ms, list_tagged_pauses, read_pauses
 from cqs.errors import CqsError
-from cqs.limits import TAGS_MAX
+from cqs.limits import RETENTION_S_MAX, TAGS_MAX
+from cqs.options.pause_end import describe_pause
+from cqs.options.table import PAUSED
 from cqs.options.tag_names import UNFINISHED
 from cqs.transfer import Notify
 from cqs.transfer.export_format import BadLine, QueueLine
@@ -57,8 +61,7 @@ def create_queues(client: Client, lines: Mapping[int, QueueLine], warn: Notify) 
     for number, line in lines.items():
         with blaming(number):
             targets[line.name] = _create(client, number, line)
-        if line.is_paused and targets[line.name].is_new:
-            warn(f"{line.name} is created paused, like its original; `cqs resume {line.name}` lets it deliver")
+            _carry_pause(client, targets[line.name], warn)
     for name in _LINKS:
         for target in targets.values():
             if target.is_new and target.line.attributes.get(name):
@@ -113,7 +116,7 @@ def _create(client: Client, number: int, line: QueueLine) -> Target:
     is_new = url is None
     if url is None:
         plain = {name: value for name, value in line.attributes.items() if name not in _LINKS}
-        tags = mark_unfinished(line.tags, has_more_steps=bool(line.tenants) or plain != line.attributes)
+        tags = mark_unfinished(line.tags, has_more_steps=bool(line.tenants or line.pause) or plain != line.attributes)
         url = client.call("CreateQueue", QueueName=line.name, Attributes=plain, tags=tags or None)["QueueUrl"]
     else:
         tags = client.call("ListQueueTags", QueueUrl=url).get("Tags", {})
@@ -122,6 +125,31 @@ def _create(client: Client, number: int, line: QueueLine) -> Target:
             write_own_limits(client, url, tenant, own)
     attributes = client.call("GetQueueAttributes", QueueUrl=url, AttributeNames=["All"])["Attributes"]
     return Target(number, line, url, attributes, is_new, UNFINISHED in tags)
+
+
+def _carry_pause(client: Client, target: Target, warn: Notify) -> None:
+    """Gives a new queue what is left of its original's untagged pause, and tells of any pause."""
+    line, name = target.line, target.line.name
+    if not target.is_new:
+        with suppress(CallFailed):
+            if until_ms := find_end_ms(read_pauses(client, target.url)):
+                warn(describe_pause(name, until_ms, "the imported messages will wait"))
+            elif line.untagged_left_ms:
+                warn(f"{name} exists and delivers, although its original is paused")
+        return
+    if line.pause and (left_ms := line.untagged_left_ms):
+        seconds = line.pause.paused_until and min(math.ceil(left_ms / 1_000), RETENTION_S_MAX)
+        try:
+            client.call("PauseQueue", QueueUrl=target.url, Seconds=seconds, Untagged=True)
+        except CallFailed as error:
+            if error.is_transient:
+                raise
+            warn(f"{name} could not be paused like its original: {error}")
+            return
+        if list_tagged_pauses(line.tags):  # PauseQueue removes a tag that ends later.
+            client.call("TagQueue", QueueUrl=target.url, Tags={PAUSED.name: line.tags[PAUSED.name]})
+    if line.is_paused:
+        warn(f"{name} is created paused, like its original; `cqs resume {name}` lets it deliver")
 
 
 def _link(client: Client, target: Target, name: str, text: str, warn: Notify) -> None:

@@ -7,7 +7,8 @@ message is held by a lease: it stays hidden until its visibility timeout ends.
 
 Messages are received only while a call could start, and their leases are extended until their outcome is known. An
 extension would replace a delay that the function has set, so a call starts with the queue's whole visibility timeout,
-and its leases are left alone until that is about to end.
+and its leases are left alone until that is about to end. A batch that has waited, or is tried again, is given back if
+its queue has been paused meanwhile.
 
 The order of a FIFO queue is the server's: it hands out no message of a group while another is in flight. Only a receive
 that is too large for one event needs care here. Its events run in turn, and skip the groups that have failed.
@@ -43,6 +44,8 @@ WAIT_S = 2
 """The length of a long poll. A stop waits for it, since the messages of a cancelled one would stay hidden."""
 MARGIN_S = 5
 """How long before its end the lease of a running call is first extended. A short lease is extended half-way instead."""
+FRESH_S = 1
+"""How long after its receive a batch is called without asking whether the queue is paused."""
 _LATENCY_S = 0.25
 """The assumed time between the server's hiding a message and the arrival of its answer."""
 _log = structlog.get_logger("cqs.trigger")
@@ -213,12 +216,12 @@ class Poller:
         self._slots.release()
 
     async def _invoke(self, batch: list[_Lease]) -> set[str] | None:
-        """Calls the function, again while it is unavailable. Returns the ids that have failed, or None if a stop or the
-        loss of a lease came before the function could be called."""
+        """Calls the function, again while it is unavailable. Returns the ids that have failed, or None if a stop, a
+        pause or the loss of a lease came before the function could be called."""
         ids, event = {one.id for one in batch}, events.build_event(one.record for one in batch)
-        while True:
+        for attempt in itertools.count():
             try:
-                if (response := await self._call(batch, event)) is None:
+                if (response := await self._call(batch, event, is_retry=attempt > 0)) is None:
                     break
                 failed = self._read_response(response, ids)
             except Unavailable as error:
@@ -238,9 +241,12 @@ class Poller:
                 return failed
         return None
 
-    async def _call(self, batch: list[_Lease], event: bytes) -> bytes | None:
-        """Calls the function once, and returns its response, or none if a lease was lost before the call."""
+    async def _call(self, batch: list[_Lease], event: bytes, *, is_retry: bool) -> bytes | None:
+        """Calls the function once, and returns its response, or none if the queue is paused or a lease was lost."""
         async with self._turns:
+            has_waited = is_retry or time.monotonic() - batch[0].began_s > FRESH_S
+            if has_waited and await self.source.check_paused():
+                return None
             await self._renew([one for one in batch if one.handle in self._leases])
             if not all(one.handle in self._leases for one in batch):
                 return None

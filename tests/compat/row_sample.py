@@ -43,6 +43,20 @@ def _write_pauses(directory: Path) -> list[str]:
     with Server(directory, {"journal": "off"}) as server:
         for name, end in {"endless": "true", "timed": "2030-01-01T00:00:00Z"}.items():
             server.call("CreateQueue", QueueName=name, tags={"cqs:paused": end})
+    return _read_definitions(directory)
+
+
+def write_untagged_pauses(directory: Path) -> tuple[list[str], str]:
+    """Returns the stored definitions of queues with untagged pauses, and their export."""
+    with Server(directory, {"journal": "off"}) as server:
+        for name, seconds in {"endless": None, "timed": 3_600}.items():
+            server.call("CreateQueue", QueueName=name)
+            server.call("PauseQueue", name, Seconds=seconds, Untagged=True)
+        exported = server.run("export")
+    return _read_definitions(directory), exported
+
+
+def _read_definitions(directory: Path) -> list[str]:
     with closing(sqlite3.connect(directory / "data/messages.db")) as store:
         return [text for (text,) in store.execute("SELECT definition FROM queues ORDER BY name")]
 

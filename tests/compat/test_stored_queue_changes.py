@@ -5,6 +5,8 @@ from __future__ import annotations
 
 import json
 
+from msgspec.structs import replace
+
 from cqs import ids
 from cqs.service.datacenters.queue_merge import list_orphans, merge_definition, merge_storage
 from cqs.store.cassandra.global_store import _to_key
@@ -26,3 +28,11 @@ def test_stored_changes_keep_their_keys_and_their_meaning():
     assert (created.is_shared, tagged.is_intent) == (True, True)
     assert (merged.generation, merged.tags) == (1, {"team": "shop"})
     assert (orphan.generation, ids.ms_of(start)) == (0, purged.at_ms + 1_000)
+
+
+def test_an_untagged_pause_on_one_side_of_a_partition_is_merged():
+    rows = (HERE / "queue_changes" / "format-1.jsonl").read_text().splitlines()
+    created, purged, tagged = (Definitions(QueueChange).one(json.loads(row)["subject"]) for row in rows)
+    paused = replace(purged, after=replace(purged.after, untagged_until_ms=7))
+
+    assert merge_definition(tagged.after, [created, paused, tagged]).untagged_until_ms == 7

@@ -304,3 +304,17 @@ def test_ticks_that_passed_without_a_worker_are_logged_once(received, skipped):
         app.handlers["beat"].schedule.received.append(at(f"2027-01-01 {tick}"))
 
     assert run_rounds(scheduler, "2027-01-01 00:10", [30, 40]) == skipped
+
+
+def test_no_ticks_pile_up_in_a_paused_pool(cqs_server, app, client):
+    app.task(cron="* * * * * *")(lambda: None)
+    (scheduler,) = app.hooks.services
+    url = client.create_queue(scheduler._pool, tags={"cqs:pool": "true"})
+    client.pause_queue(queue_url=url, untagged=True)
+
+    scheduler.run_once()
+    assert count_messages(client) == (0, 0, 0)
+
+    client.resume_queue(queue_url=url)
+    scheduler.run_once()
+    assert sum(count_messages(client)) > 0

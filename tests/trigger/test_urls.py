@@ -170,3 +170,17 @@ async def test_a_call_fails_at_its_timeout(create, port):
     create("q").send("a")
     async with serve(port, lambda request: asyncio.Event().wait()):
         assert await start(port, timeout=1) == {"failed": 1}
+
+
+async def test_a_pause_gives_back_a_batch_that_is_tried_again(create, port):
+    stopping = asyncio.Event()
+    (queue := create("q")).send("a", "b")
+    with capture_logs() as logs:
+        run = start(port, stopping, concurrency=1)
+        await until(lambda: any(one["event"] == "function_unavailable" for one in logs))
+        queue.client.pause_queue(queue_url=queue.url, untagged=True)
+        await until(lambda: queue.count() == (2, 0))
+    stopping.set()
+
+    assert await run == {"given_back": 2}
+    assert [one["event"] for one in logs].count("queue_paused") == 1

@@ -56,6 +56,7 @@ async def node_statistics(context: Context, request: GetNodeStatisticsRequest) -
         home=home,
         started_timestamp=metrics.started_ms,
         queues=totals.queues if sees_node else 0,
+        paused_queues=0 if request.queue_url else sum(one.is_paused(now_ms) for one in engine.registry),
         connections=int(metrics.watched().get(CONNECTIONS, 0)) if sees_node else 0,
         totals=_totals(ring.recent(now_ms // 1_000), counts, waiting, now_ms),
         actions={} if request.queue_url else _actions(metrics),

@@ -8,6 +8,7 @@ import click
 
 from cqs.client import CallFailed
 from cqs.commands.parameters import Seconds, read_words
+from cqs.commands.pause_notice import warn_if_paused
 from cqs.commands.server_command import Session, server_command
 
 
@@ -27,6 +28,7 @@ def command(session: Session, queue: str, what: str, message_ids: Sequence[str],
     if (what == "hide") != (hide_s is not None):
         raise click.UsageError("hide needs --for, and nothing else takes it")
     url = session.client.queue_url(queue)
+    warn_if_paused(session, url)
     answer = session.client.call(
         "ChangeMessages", QueueUrl=url, MessageIds=read_words(message_ids), Change=what, VisibilityTimeout=hide_s
     )

@@ -10,6 +10,7 @@ import click
 
 from cqs.client import Client
 from cqs.commands.no_effect import warn_of_no_effect
+from cqs.commands.pause_notice import warn_if_paused
 from cqs.commands.server_command import Session, server_command, table
 from cqs.dead_letter_reason import Failure, parse_failure
 from cqs.jobs.job_body import read_task
@@ -49,6 +50,7 @@ def command(
     url = client.queue_url(queue)
     if session.is_json:
         warn_of_no_effect("with -o json, which always has whole reasons and tracebacks", "traceback")
+    warn_if_paused(session, url)
     if message_id is not None:
         warn_of_no_effect("with --id", "count", "state", "contains", "group", "attributes", "scan_limit")
         _show(session, [client.call("GetMessage", QueueUrl=url, MessageId=message_id)["Message"]], is_detailed=True)

@@ -6,14 +6,13 @@ import sys
 
 import click
 
-from cqs.client import CallFailed
-from cqs.clock import SystemClock
 from cqs.commands.messages.tags import read_tags
 from cqs.commands.no_effect import warn_of_no_effect
 from cqs.commands.parameters import Seconds
+from cqs.commands.pause_notice import find_pause_end, warn_if_paused
 from cqs.commands.server_command import Session, server_command
 from cqs.limits import RECEIVE_COUNT_MAX, WAIT_S_MAX
-from cqs.options.table import DELIVERY, is_tagged_paused
+from cqs.options.table import DELIVERY
 from cqs.util.terminal import escape_text
 
 
@@ -55,8 +54,10 @@ def command(
     ).get("Messages", [])
     if session.is_json:
         session.show_json(messages)
+        if not messages:
+            warn_if_paused(session, url)
     elif not messages:
-        click.echo(f"no messages: {queue} is paused" if _is_paused(session, url) else "no messages", err=True)
+        click.echo(f"no messages: {queue} is paused" if find_pause_end(session, url) else "no messages", err=True)
     for message in messages:
         if not session.is_json:
             click.echo(escape_text(message["Body"]) if _is_screen() else message["Body"])
@@ -66,12 +67,3 @@ def command(
 
 def _is_screen() -> bool:
     return sys.stdout.isatty()
-
-
-def _is_paused(session: Session, url: str) -> bool:
-    """Returns whether the queue's tag shows a pause, or False if the tags can't be read."""
-    try:
-        tags = session.client.call("ListQueueTags", QueueUrl=url).get("Tags", {})
-    except CallFailed:
-        return False
-    return is_tagged_paused(tags, SystemClock().now_ms())

@@ -18,6 +18,7 @@ from cqs.commands.messages.line_sender import LineSender, to_members
 from cqs.commands.messages.tags import read_tags
 from cqs.commands.no_effect import warn_of_no_effect
 from cqs.commands.parameters import STDIN, STDIN_NAME, Seconds, read_attributes, read_body
+from cqs.commands.pause_notice import warn_if_paused
 from cqs.commands.server_command import Session, server_command
 from cqs.errors import NO_DEDUP_ID, InvalidParameterValue, SqsError
 from cqs.pool import DELIVER_AT
@@ -82,6 +83,7 @@ def command(
     )
     options = MessageInput("", attributes, None if delay is None else delay * 1_000, group=group, dedup_id=dedup_id)
     url = session.client.queue_url(queue)
+    warn_if_paused(session, url, "the messages will wait")
     target = _Target(session, url, options)
     if target.is_fifo and not group and line_format != LineFormat.JSON:
         raise click.UsageError(f"{queue} is a FIFO queue: each message needs a --group")

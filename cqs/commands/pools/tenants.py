@@ -14,6 +14,7 @@ from typing import Any
 import click
 
 from cqs.commands.no_effect import warn_of_no_effect
+from cqs.commands.pause_notice import warn_if_paused
 from cqs.commands.server_command import Session, server_command
 from cqs.transfer.pool_calls import list_all
 
@@ -50,13 +51,14 @@ def command(
         raise click.UsageError("limits need a TENANT")
     client = session.client
     url = client.queue_url(pool)
+    is_paused = warn_if_paused(session, url, "no tenant gets deliveries")
     if changes:
         warn_of_no_effect("when limits are set", "prefix", "count", "sort")
         answer = client.call("SetTenant", QueueUrl=url, Tenant=tenant, **changes)
-        session.show(answer, ["tenant", *_LIMITS], [[tenant, *_format_limits(answer["Limits"])]])
+        session.show(answer, ["tenant", *_LIMITS], [[tenant, *_format_limits(answer["Limits"], is_paused)]])
     elif tenant is None:
         found = _take(list_all(client, "Tenants", url, Prefix=prefix), count, sort)
-        rows = [[one["Tenant"], *_format_backlog(one), *_format_limits(one["Limits"])] for one in found]
+        rows = [[one["Tenant"], *_format_backlog(one), *_format_limits(one["Limits"], is_paused)] for one in found]
         session.show(found, ["tenant", *_BACKLOG, *_LIMITS], rows)
     else:
         found = _take(list_all(client, "Zones", url, Tenant=tenant, Prefix=prefix), count, sort)
@@ -78,6 +80,6 @@ def _format_backlog(entry: dict[str, Any]) -> list[object]:
     return [entry.get("Ready", 0), entry.get("InFlight", 0), entry.get("Delayed", 0), since]
 
 
-def _format_limits(limits: dict[str, Any]) -> list[object]:
+def _format_limits(limits: dict[str, Any], is_pool_paused: bool) -> list[object]:
     numbers = [limits.get(name) or "-" for name in ("Weight", "Concurrency", "Rate")]
-    return [*numbers, "yes" if limits.get("Paused") else "no"]
+    return [*numbers, "yes" if limits.get("Paused") else "pool" if is_pool_paused else "no"]

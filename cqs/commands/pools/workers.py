@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import suppress
 from datetime import timedelta
 
 import click
 import msgspec
 
-from cqs.client import Client
+from cqs.client import CallFailed, Client
+from cqs.commands.pause_notice import warn_if_paused
 from cqs.commands.server_command import Session, server_command, table
 from cqs.jobs.worker_report import QUEUE, read_reports
 from cqs.transfer.pool_calls import PAGE
@@ -36,6 +38,9 @@ def command(session: Session, pool: str | None) -> None:
     if jobs:
         text += "\n\n" + table(["worker", "pool", "task", "job", "tenant", "attempt", "age"], jobs)
     session.report(msgspec.to_builtins(reports), text)
+    for each in [pool] if pool else sorted({name for one in reports for name in one.pools}):
+        with suppress(CallFailed):  # A worker's pool may be on another server.
+            warn_if_paused(session, session.client.queue_url(each), "its workers get no jobs")
 
 
 def _list_bodies(client: Client) -> Iterator[str]:

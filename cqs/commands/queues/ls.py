@@ -6,16 +6,20 @@ from typing import Any
 
 import click
 
+from cqs.client.pauses import ask_for_pauses
 from cqs.commands.no_effect import warn_of_no_effect
+from cqs.commands.pause_notice import find_pause_end
 from cqs.commands.queues.tag_warnings import lacks_extensions
 from cqs.commands.server_command import Session, server_command
+from cqs.options.pause_end import write_pause_end
+from cqs.queue import UNTIL_RESUMED
 
 COUNTS = ("ApproximateNumberOfMessages", "ApproximateNumberOfMessagesNotVisible", "ApproximateNumberOfMessagesDelayed")
 
 
 @server_command
 @click.argument("prefix", default="")
-@click.option("-l", "--long", "is_long", is_flag=True, help="Show numbers of messages (one call per queue).")
+@click.option("-l", "--long", "is_long", is_flag=True, help="Show counts and pauses (one call per queue).")
 @click.option("--with-messages", is_flag=True, help="Only queues that hold messages.")
 def command(session: Session, prefix: str, is_long: bool, with_messages: bool) -> None:
     """List queues, sorted by name."""
@@ -29,7 +33,11 @@ def command(session: Session, prefix: str, is_long: bool, with_messages: bool) -
         return
     found: list[dict[str, Any]] = []
     for name, url in zip(names, urls, strict=True):
-        counts = session.client.call("GetQueueAttributes", QueueUrl=url, AttributeNames=COUNTS)["Attributes"]
+        answer = session.client.call("GetQueueAttributes", **ask_for_pauses(url, COUNTS))
+        counts, until_ms = answer["Attributes"], find_pause_end(session, url, answer)
         found.append({"queue": name, "url": url, **{key: int(counts[key]) for key in COUNTS}})
-    rows = [[one["queue"], *(one[key] for key in COUNTS)] for one in found]
-    session.show(found, ["queue", "visible", "in flight", "delayed"], rows)
+        if until_ms:
+            found[-1]["paused"] = "until " + ("resumed" if until_ms == UNTIL_RESUMED else write_pause_end(until_ms))
+    extra = ["paused"] if any("paused" in one for one in found) else []
+    rows = [[one["queue"], *(one.get(key, "") for key in (*COUNTS, *extra))] for one in found]
+    session.show(found, ["queue", "visible", "in flight", "delayed", *extra], rows)

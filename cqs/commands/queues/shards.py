@@ -9,6 +9,7 @@ from typing import Any
 
 import click
 
+from cqs.commands.pause_notice import warn_if_paused
 from cqs.commands.server_command import Session, server_command, table
 
 _TRAFFIC = ("messages/s", "bytes/s")
@@ -18,7 +19,9 @@ _TRAFFIC = ("messages/s", "bytes/s")
 @click.argument("queue")
 def command(session: Session, queue: str) -> None:
     """Show the shards of QUEUE with their load and backlog, its top producers, and the autoscaler's last decisions."""
-    found = session.client.call("DescribeShards", QueueUrl=session.client.queue_url(queue))
+    url = session.client.queue_url(queue)
+    found = session.client.call("DescribeShards", QueueUrl=url)
+    warn_if_paused(session, url)
     if session.is_json:
         session.show_json(found)
     else:

@@ -10,6 +10,7 @@ import click
 
 from cqs.commands.no_effect import warn_of_no_effect
 from cqs.commands.parameters import Seconds
+from cqs.commands.pause_notice import warn_if_paused
 from cqs.commands.server_command import Session, server_command, table
 from cqs.util.plural import counted
 
@@ -43,6 +44,10 @@ def command(session: Session, queue: str | None, watch: bool, every: float) -> N
             session.show_json(stats)
         else:
             click.echo((_CLEAR if watch else "") + _text(stats, queue))
+        if url is not None:
+            warn_if_paused(session, url)
+        elif count := stats.get("PausedQueues"):
+            session.warn(f"{counted(count, 'queue')} paused; `cqs ls --long` shows those of your account")
         if not watch:
             return
         time.sleep(every)

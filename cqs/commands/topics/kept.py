@@ -15,9 +15,11 @@ import click
 from cqs.client import CallFailed, Client
 from cqs.commands.messages.peek import BODY_SHOWN, PAGE_MAX
 from cqs.commands.no_effect import warn_of_no_effect
+from cqs.commands.pause_notice import warn_if_paused
 from cqs.commands.server_command import Session, confirmed, retrying_command, server_command, table
 from cqs.commands.topics.subscribers import find_subscription, list_webhooks, take_pending_problem
 from cqs.errors import CqsError
+from cqs.queue import name_of_arn
 from cqs.topic import WEBHOOK_PROTOCOLS, mask_password
 from cqs.transfer.topic_calls import find_topic, list_subscriptions
 from cqs.util.plural import counted
@@ -65,6 +67,10 @@ def redrive(session: Session, topic: str, subscriber: str, is_dead: bool) -> Non
         sent, refused, skipped = sent + page["Sent"], refused + page["Refused"], skipped + page.get("Skipped", 0)
         reason, token = reason or page.get("Reason", ""), page.get("NextToken", "")
     session.report({"Sent": sent, "Refused": refused}, f"{counted(sent, 'copy', 'copies')} sent")
+    with suppress(CallFailed):
+        endpoint = session.client.call_sns("GetSubscriptionAttributes", SubscriptionArn=arn)["Attributes"]["Endpoint"]
+        if name_of_arn(endpoint):
+            warn_if_paused(session, session.client.queue_url(endpoint), "the copies will wait")
     if skipped:
         session.warn(f"{counted(skipped, 'message')} of other senders or subscriptions left in the dead-letter queue")
     elif not (sent or refused or is_dead):

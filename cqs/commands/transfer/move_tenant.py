@@ -10,6 +10,7 @@ import click
 from cqs.client import CallFailed, Client
 from cqs.client.options import widen_endpoint
 from cqs.commands.endpoint import client_of, read_target_environ
+from cqs.commands.pause_notice import warn_if_paused
 from cqs.commands.progress import showing_progress
 from cqs.commands.retrying import RetryingClient
 from cqs.commands.server_command import Session, retrying_command, with_epilog
@@ -58,6 +59,8 @@ def command(session: Session, pool: str, tenant: str, to: str, must_exist: bool)
                 raise CallFailed(unknown, "NotFound")
             session.warn(unknown)
         session.warn(*move.list_risks())
+        warn_if_paused(session, source.url, "the pause does not move with the tenant")
+        warn_if_paused(Session(client, "table"), target.url, "the moved messages will wait")
         try:
             move.run()
         except CqsError as error:

@@ -19,6 +19,7 @@ import structlog
 
 from cqs.client import AsyncClient, CallFailed
 from cqs.client.attempts import History, resume
+from cqs.client.pauses import fetch_pause_end
 from cqs.consumer.job import DuplicateJob, PreparedJob
 from cqs.consumer.log import log_failure
 from cqs.consumer.metrics import Metrics
@@ -28,6 +29,7 @@ from cqs.consumer.transport.keeper import Keeper
 from cqs.consumer.transport.producer import send_job
 from cqs.jobs.job_id import JOB_ID
 from cqs.limits import BAD_CHARACTER, REQUIRE_LEASE
+from cqs.options.pause_end import describe_pause
 from cqs.util.retry import Backoff
 
 REASON_LENGTH_MAX = 1_000
@@ -37,6 +39,8 @@ CHANGES_MAX = 100
 PAUSE_S_MIN, PAUSE_S_MAX = 0.1, 5.0
 UNANSWERED_MAX = 16
 """The most receives in doubt that wait to be retried."""
+PAUSE_CHECK_S = 60
+"""How often a consumer that gets nothing asks whether its queue is paused."""
 KEPT_DELAY_S = 300
 """How long a job waits whose dead-letter queue is missing."""
 _log = structlog.get_logger("cqs.consumer")
@@ -108,6 +112,8 @@ class Source:
         self._forwarding: set[asyncio.Task[None]] = set()
         self._backoff = Backoff(PAUSE_S_MIN, min(PAUSE_S_MAX, lease_s / 3))
         self._unanswered: deque[_Receive] = deque(maxlen=UNANSWERED_MAX)
+        self._paused_until_ms = 0
+        self._check_pause_at_s = 0.0
 
     @property
     def unacknowledged(self) -> int:
@@ -145,7 +151,26 @@ class Source:
         messages: list[dict[str, Any]] = answer.get("Messages", [])
         if self.keeper:
             self.keeper.add(self.location, [message["ReceiptHandle"] for message in messages])
+        if messages:
+            self._note_pause(0)
+        elif time.monotonic() >= self._check_pause_at_s:
+            await self.check_paused()
         return messages
+
+    async def check_paused(self) -> bool:
+        """Asks whether the queue is paused, and logs a change. Returns False if the server does not tell in time."""
+        self._check_pause_at_s = time.monotonic() + PAUSE_CHECK_S
+        try:
+            async with asyncio.timeout(PAUSE_S_MAX):
+                self._note_pause(await fetch_pause_end(self.client, self._url))
+        except (CallFailed, TimeoutError):
+            return False
+        return bool(self._paused_until_ms)
+
+    def _note_pause(self, until_ms: int) -> None:
+        if until_ms and until_ms != self._paused_until_ms:
+            _log.warning("queue_paused", pool=self.location.name, hint=describe_pause(self.location.name, until_ms))
+        self._paused_until_ms = until_ms
 
     def _choose_receive(self, count: int, wait_s: int) -> _Receive:
         """Returns a receive in doubt that keeps within these limits, or else a new one. The server answers a retry with

@@ -146,6 +146,8 @@ async def test_peek_keeps_no_earlier_page_and_passes_empty_ones(shell, monkeypat
     alive, held, call = weakref.WeakSet(), [], Client.call
 
     def watch(client, action, **members):
+        if action != "PeekMessages":
+            return call(client, action, **members)
         held.append(len(alive))
         if len(held) % 2 == 0:
             return {"Messages": [], "NextToken": members["NextToken"]}
