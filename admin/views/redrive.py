@@ -32,6 +32,8 @@ async def confirm(context: RequestContext) -> web.StreamResponse:
     which = "matching" if wanted.is_filtering or context.query("which") == "matching" else "all"
     queue, *_ = [context.queue(one) for one in NEEDED[which]]
     target = find_target(context, queue, context.query("target").strip())
+    if target is None and wanted.source == "":
+        raise BadInput("These messages were sent directly, so they have no queue to return to. Fill in Redrive to.")
     held = await counts.count(engine, queue)
     everything = matches.Matches(held.ready, held.ready, is_whole=True)
     return context.page(

@@ -78,6 +78,10 @@ async def test_a_filter_that_can_not_be_read_moves_nothing(desk, dead):
     assert len(await bodies(desk, "dead")) == 12
 
 
+async def test_no_return_is_offered_for_what_was_sent_directly(desk, dead):
+    assert "no queue to return to" in (await desk.post(f"{DEAD}/redrive", preview="matching", without="from")).words
+
+
 async def test_redrive_of_all_says_that_it_uses_no_filter(desk, dead):
     assert "The filter has no effect" in (await post_redrive(desk, "all", error="timeout")).words
 
