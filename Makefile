@@ -2,12 +2,17 @@
 
 VENV := .venv
 PY := $(VENV)/bin/python
-PIP_INSTALL := -m pip install --quiet --disable-pip-version-check
+CONSTRAINTS := tests/versions/constraints.txt
+QUERY_CONSTRAINTS := tests/versions/constraints-query.txt
+INSTALL := .ci/venv --constraints $(CONSTRAINTS) $(VENV)
+INSTALL_FOR_TESTS := .ci/venv --tests --constraints $(CONSTRAINTS) $(VENV)
+# The last version with SQS's Query protocol.
+QUERY_BOTOCORE := botocore==1.31.80
 # Always write bytecode: otherwise each server that a test starts would compile all code again.
 export PYTHONDONTWRITEBYTECODE :=
 
 .DEFAULT_GOAL := help
-.PHONY: help run pair cluster cluster-2dc check test test-slow test-all simulate lint docs kubernetes site drills soak bench bench-page bench-spark pictures audit audit-cluster clean provision test-env
+.PHONY: help run pair cluster cluster-2dc check test test-slow test-all simulate lint constraints docs kubernetes site drills soak bench bench-page bench-spark pictures audit audit-cluster clean provision test-env
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-13s %s\n", $$1, $$2}' Makefile
@@ -28,6 +33,7 @@ check: lint ## lint, types, layers and the quick tests; no services
 	$(PY) -m pytest -n 2 --dist loadgroup -m 'not slow and not needs and not extended'
 
 test: ## ten minutes: make check, and the central tests on a real Redis, Cassandra, PostgreSQL, Spark, browser and boto3
+	@.ci/venv --tests $(VENV)
 	@echo "make test takes about 10 minutes on two cores. The first run also installs its tools, in about 4 more."
 	@$(MAKE) --no-print-directory --silent --jobs=2 test-env provision
 	@$(PY) -m tests
@@ -41,6 +47,17 @@ test-all: lint test-env .venv-cli/.done ## all tests, for a night: also rings, t
 
 simulate: $(VENV)/.dev ## repeat a run of the simulation (SEED=17, or SEED=1-500; SIMULATE="--help")
 	@$(PY) -m tests.simulation $(or $(SEED),1-100) $(SIMULATE)
+
+# setuptools builds PySpark, and editables is for the build of CQS. With the fewest forks, every Python gets the versions
+# that were tested on one. The last command fails if the newest supported Python lacks a wheel.
+UPGRADE := --upgrade
+COMPILE := build/uv/bin/uv pip compile --quiet --no-annotate --custom-compile-command 'make constraints'
+FOR_ALL_PYTHONS := --universal --python-version 3.11 --fork-strategy fewest
+constraints: ## pin the newest Python packages for make test (UPGRADE= changes only what pyproject.toml requires)
+	.ci/venv build/uv --upgrade uv
+	printf '%s\n' pip setuptools editables | $(COMPILE) $(FOR_ALL_PYTHONS) $(UPGRADE) --all-extras pyproject.toml - -o $(CONSTRAINTS)
+	echo $(QUERY_BOTOCORE) | $(COMPILE) $(FOR_ALL_PYTHONS) $(UPGRADE) - -o $(QUERY_CONSTRAINTS)
+	$(COMPILE) --python-version 3.14 --only-binary :all: --no-binary pyspark $(CONSTRAINTS) >/dev/null
 
 docs: $(VENV)/.serve ## write the generated pages of docs/reference, and the settings in the chart's schema
 	$(VENV)/bin/cqs config --format markdown > docs/reference/configuration.md
@@ -105,53 +122,48 @@ provision:
 
 test-env: $(VENV)/.dev $(VENV)/.spark .venv-query/.done
 
-$(VENV)/.serve: pyproject.toml
-	@.ci/venv $(VENV)
+$(VENV)/.serve: pyproject.toml $(CONSTRAINTS)
 	@echo "Installing CQS into $(VENV) ..." >&2
-	@$(PY) $(PIP_INSTALL) --editable .
+	@$(INSTALL) --editable .
 	@touch $@
 
 $(VENV)/.pair: $(VENV)/.serve
 	@echo "Installing the client of PostgreSQL into $(VENV) ..." >&2
-	@$(PY) $(PIP_INSTALL) --editable '.[postgres]'
+	@$(INSTALL) --editable '.[postgres]'
 	@touch $@
 
 $(VENV)/.cluster: $(VENV)/.serve
 	@echo "Installing the clients of Redis and Cassandra into $(VENV) ..." >&2
-	@$(PY) $(PIP_INSTALL) --editable '.[redis,cassandra]'
+	@$(INSTALL) --editable '.[redis,cassandra]'
 	@touch $@
 
 # The pip that comes with Python 3.11 takes three times the CPU to resolve these.
-$(VENV)/.dev: pyproject.toml
-	@.ci/venv $(VENV)
+$(VENV)/.dev: pyproject.toml $(CONSTRAINTS)
 	@echo "Installing CQS and its tests' tools into $(VENV) ..." >&2
-	@$(PY) $(PIP_INSTALL) 'pip>=26'
-	@$(PY) $(PIP_INSTALL) --editable '.[dev]'
+	@$(INSTALL_FOR_TESTS) --upgrade pip
+	@$(INSTALL_FOR_TESTS) --editable '.[dev]'
 	@touch $@ $(VENV)/.serve $(VENV)/.pair $(VENV)/.cluster $(VENV)/.docs
 
 $(VENV)/.docs: $(VENV)/.serve
 	@echo "Installing Sphinx into $(VENV) ..." >&2
-	@$(PY) $(PIP_INSTALL) --editable '.[docs]'
+	@$(INSTALL) --editable '.[docs]'
 	@touch $@
 
 $(VENV)/.bench: $(VENV)/.dev
-	@$(PY) $(PIP_INSTALL) --editable '.[bench]'
+	@$(INSTALL) --editable '.[bench]'
 	@touch $@
 
 $(VENV)/.spark: $(VENV)/.dev
 	@echo "Installing Spark into $(VENV) ..." >&2
-	@$(PY) $(PIP_INSTALL) --editable '.[spark]'
+	@$(INSTALL) --editable '.[spark]'
 	@touch $@
 
-# botocore 1.31.80 is the last version with SQS's Query protocol.
-.venv-query/.done:
-	@.ci/venv .venv-query
-	@echo "Installing botocore 1.31.80 into .venv-query ..." >&2
-	@.venv-query/bin/python $(PIP_INSTALL) 'botocore==1.31.80'
+.venv-query/.done: $(QUERY_CONSTRAINTS)
+	@echo "Installing $(QUERY_BOTOCORE) into .venv-query ..." >&2
+	@.ci/venv --constraints $(QUERY_CONSTRAINTS) .venv-query $(QUERY_BOTOCORE)
 	@touch $@
 
 .venv-cli/.done:
-	@.ci/venv .venv-cli
 	@echo "Installing the AWS CLI into .venv-cli ..." >&2
-	@.venv-cli/bin/python $(PIP_INSTALL) 'awscli>=1.46,<2'
+	@.ci/venv .venv-cli 'awscli>=1.46,<2'
 	@touch $@

@@ -20,7 +20,8 @@ pytestmark = pytest.mark.slow
 def is_set_up() -> None:
     """Requires that the environment of `make run` is installed, so that the test installs nothing."""
     stamp = ROOT / ".venv" / ".serve"
-    if not stamp.exists() or stamp.stat().st_mtime < (ROOT / "pyproject.toml").stat().st_mtime:
+    sources = ROOT / "pyproject.toml", ROOT / "tests" / "versions" / "constraints.txt"
+    if not stamp.exists() or any(stamp.stat().st_mtime < source.stat().st_mtime for source in sources):
         absent("needs what `make run` installs", "make test")
 
 
