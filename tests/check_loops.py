@@ -66,6 +66,7 @@ EXEMPT = {
 
 _SUSPECT = re.compile(r"\bwhile\b|call_later|call_at|Thread\(")
 _PAUSES = {"sleep", "wait", "wait_for", "wait_for_any", "with_timeout"}
+_STARTS = {"create_task", "ensure_future"}
 _TIMERS = {"call_later", "call_at"}
 
 
@@ -85,7 +86,7 @@ def find_repeaters(source):
 
 def _find_repetition(function, neighbours):
     for node in ast.walk(function):
-        if isinstance(node, ast.While) and _stands(node) and "report_progress" not in _list_calls(node):
+        if isinstance(node, ast.While) and _stands(node) and not _is_step(node, function, neighbours):
             return node.lineno
         if isinstance(node, ast.Call) and (_name(node.func) == "Thread" or _is_own_timer(node, function, neighbours)):
             return node.lineno
@@ -101,6 +102,15 @@ def _stands(loop):
     pauses = [one for one in inside if isinstance(one, ast.Call) and _name(one.func) in _PAUSES]
     is_pausing = any(ast.unparse(one.args) != "0" for one in pauses)
     return is_pausing or (isinstance(loop.test, ast.Constant) and not has_exit)
+
+
+def _is_step(loop, function, neighbours):
+    """Whether the `while` reports progress, and its file does not run it as a task, which no supervisor would see."""
+    return "report_progress" in _list_calls(loop) and not any(
+        isinstance(call, ast.Call) and _name(call.func) in _STARTS and function.name in _list_calls(call)
+        for one in neighbours
+        for call in ast.walk(one)
+    )
 
 
 def _is_own_timer(call, function, neighbours):

@@ -13,6 +13,7 @@ from urllib.parse import urlsplit
 
 from cqs import limits
 from cqs.client import CallFailed, Client
+from cqs.doctor.running_server import ask_readiness
 from cqs.util.finding import Finding, error, ok, warning
 
 POLL_S = limits.WAIT_S_MAX
@@ -59,7 +60,15 @@ class _Trial:
                 found.append(self._pass_message(url, "a message of 1 MiB (2 MiB on the wire)", _LARGE_BODY))
         finally:
             found += self._delete_queue(url)
-        return found
+        return found + self._list_troubles()
+
+    def _list_troubles(self) -> list[Finding]:
+        """Passes on what /ready says, since calls succeed on a degraded server too."""
+        state = ask_readiness(self._client.endpoint.rstrip("/"), is_local=False) or {}
+        return [
+            warning(self._part, f"the server that answered is degraded: {one}", "see that server's log")
+            for one in state.get("troubles", ())
+        ]
 
     def _create_queue(self, unused: str) -> object:
         """Creates the doctor's queue, and returns what is given as its URL. Raises CallFailed."""

@@ -30,13 +30,13 @@ def build_unverified_context() -> ssl.SSLContext:
     return context
 
 
-def ask_readiness(url: str) -> dict[str, Any] | None:
-    """Returns the JSON of /ready, or None unless a CQS server answers at the address. It gives details only if it is
-    called by a local name."""
+def ask_readiness(url: str, *, is_local: bool = True) -> dict[str, Any] | None:
+    """Returns the JSON of /ready, or None unless a CQS server answers at the address. A local one is called by a local
+    name, or it would give no details."""
     trusting = build_unverified_context()
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=trusting))
     with suppress(OSError, ValueError, http.client.HTTPException):
-        request = urllib.request.Request(url + "/ready", headers={"Host": "localhost"})
+        request = urllib.request.Request(url + "/ready", headers={"Host": "localhost"} if is_local else {})
         try:
             answer = opener.open(request, timeout=ANSWER_S_MAX)
         except urllib.error.HTTPError as refusal:

@@ -7,13 +7,15 @@ which the functions `report_failure`, `report_success`, `report_progress` and `i
 
 from __future__ import annotations
 
+import asyncio
 import math
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass
-from typing import NamedTuple
+from pathlib import PurePath
+from typing import Any, NamedTuple
 
 import structlog
 
@@ -87,9 +89,12 @@ class Run:
     succeeded_s: float | None = None
     has_failed: bool = False
     """Whether the current step has reported a failure of `subject`."""
+    task: asyncio.Task[Any] | None = None
+    """The task of the current step, until its hang is logged."""
 
     def begin_step(self) -> None:
         self.has_failed, self.due_s = False, self.failures.now_s() + self.step_s_max
+        self.task = asyncio.current_task()
 
     def end_step(self) -> None:
         self.due_s = None
@@ -97,6 +102,17 @@ class Run:
         if not self.has_failed:
             self.succeeded_s = self.failures.now_s()
             self.failures.clear(self.work, self.subject)
+
+    def log_hang(self) -> None:
+        """Logs where the step waits, once."""
+        if self.task is None:
+            return
+        waiting: object = self.task.get_coro()
+        places, self.task = [], None
+        while frame := getattr(waiting, "cr_frame", None):
+            places.append(f"{PurePath(frame.f_code.co_filename).name}:{frame.f_lineno} {frame.f_code.co_name}")
+            waiting = getattr(waiting, "cr_await", None)
+        _log.warning("background_work_hangs", work=self.work.name, at=places)
 
     def describe_hang(self) -> str:
         if self.succeeded_s is None:
@@ -154,6 +170,8 @@ class Failures:
         for run in self.runs:
             if run.due_s is not None and run.due_s < now_s:
                 self.record(run.work, run, run.describe_hang(), HANG, math.inf)
+                if (streak := self._streaks[run.work].get(run)) and streak.reason:
+                    run.log_hang()
         troubles: dict[str, Trouble] = {}
         for work, streaks in sorted(self._streaks.items()):
             self._streaks[work] = kept = {subject: one for subject, one in streaks.items() if one.ends_s > now_s}

@@ -1,6 +1,7 @@
 """`cqs doctor` on a client's way: straight to a server, and through nginx with its defaults and the guide's lines."""
 
 import re
+import signal
 import socket
 import subprocess
 from contextlib import contextmanager
@@ -169,3 +170,17 @@ class TestNginx:
             assert code == 1 and "503" in remedy and "resolve its name" in remedy
             for port, level in (("0", "warning"), (server.endpoint.rpartition(":")[2], "error")):
                 assert doctor("--in-memory", "--port", port, "--public-url", url).about("public_url")[0][0] == level
+
+
+def test_a_degraded_server_is_named_though_its_calls_succeed(tmp_path, short_poll):
+    (users := tmp_path / "users.toml").touch(0o600)
+    users.write_text(USERS)
+    with serving("--in-memory", "--auth=signed", f"--users-file={users}") as server:
+        users.write_text("[[user")
+        server.process.send_signal(signal.SIGHUP)
+        wait_until(lambda: "degraded" in server.get("/ready")[1])
+
+        code, (remedy,) = try_way(server.endpoint)
+
+    assert code == 0
+    assert remedy.startswith("the server that answered is degraded: ") and "users" in remedy

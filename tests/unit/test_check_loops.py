@@ -18,6 +18,7 @@ def check(*lines, exempt=()):
         ("async def run():", " while True:", "  if await event.wait():", "   return"),
         ("class Own:", " def run(self):", "  loop.call_later(1, self.run)"),
         ("def run():", " loop.call_later(1, tick)", "def tick():", " run()"),
+        ("async def run():", " while True:", "  await report_progress()", "def start():", " create_task(run())"),
         ("def run():", " threading.Thread(target=step).start()"),
     ],
 )

@@ -129,9 +129,13 @@ async def test_a_step_that_hangs_is_a_trouble_until_it_reports_progress(script):
     await begun.wait()
 
     assert await script.watch(STEP_S_MAX + LASTING_S) == []
-    assert await script.watch(2) == [
-        "Nothing is posted. Background work keeps failing (post): It hangs, and last succeeded 67 s ago."
-    ]
+    with capture_logs() as logged:
+        assert await script.watch(8) == [
+            "Nothing is posted. Background work keeps failing (post): It hangs, and last succeeded 67 s ago."
+        ]
+    (event,) = logged
+    assert event["event"] == "background_work_hangs"
+    assert [place.split()[1] for place in event["at"]] == ["_repeat", "hang", "get"]
     turns.put_nowait(3_600)
     await turns.join()
     assert await script.watch(3_600) == []
