@@ -8,7 +8,8 @@ message is held by a lease: it stays hidden until its visibility timeout ends.
 Messages are received only while a call could start, and their leases are extended until their outcome is known. An
 extension would replace a delay that the function has set, so a call starts with the queue's whole visibility timeout,
 and its leases are left alone until that is about to end. A batch that has waited, or is tried again, is given back if
-its queue has been paused meanwhile.
+its queue has been paused meanwhile. That uses up a receive, so a batch that would then be dead-lettered is kept until
+the pause ends.
 
 The order of a FIFO queue is the server's: it hands out no message of a group while another is in flight. Only a receive
 that is too large for one event needs care here. Its events run in turn, and skip the groups that have failed.
@@ -57,6 +58,8 @@ class _Lease:
     id: str
     group: str | None
     """The message group in a FIFO queue, and None in any other."""
+    is_last_receive: bool
+    """Whether another receive would dead-letter the message."""
     record: bytes
     """The message as a record of Lambda's event, in JSON. It is emptied once the message has failed."""
     began_s: float
@@ -69,6 +72,10 @@ class _Lease:
     is_extended: bool = False
     """Whether it has been extended since `began_s`."""
     is_in_call: bool = False
+
+
+class _Paused(Exception):
+    """The function was not called, because the queue is paused."""
 
 
 class Poller:
@@ -175,6 +182,7 @@ class Poller:
             handle,
             record["messageId"],
             group,
+            int(record["attributes"]["ApproximateReceiveCount"]) >= self.source.receives_max,
             msgspec.json.encode(record),
             began_s=now_s,
             extend_at_s=now_s + length_s / 3,
@@ -198,10 +206,11 @@ class Poller:
         """Calls the function with each batch in turn, and ends the leases by the outcomes. Occupies a slot, also during
         the pause after a failure."""
         failed_groups: set[str | None] = set()
+        is_kept = any(one.is_last_receive for one in itertools.chain(*batches))
         for batch in batches:
             self._fail(one for one in batch if one.group in failed_groups)
             if batch := [one for one in batch if one.group not in failed_groups]:
-                if (failed := await self._invoke(batch)) is None:
+                if (failed := await self._invoke(batch, is_kept=is_kept)) is None:
                     for lease in itertools.chain(*batches):
                         if lease.record:
                             self._end(lease, "given_back", Change("requeue", 0))
@@ -215,15 +224,23 @@ class Poller:
             await self._pause()
         self._slots.release()
 
-    async def _invoke(self, batch: list[_Lease]) -> set[str] | None:
+    async def _invoke(self, batch: list[_Lease], *, is_kept: bool) -> set[str] | None:
         """Calls the function, again while it is unavailable. Returns the ids that have failed, or None if a stop, a
-        pause or the loss of a lease came before the function could be called."""
+        pause or the loss of a lease came before the function could be called. With `is_kept` it waits for the end of a
+        pause, or with `until_idle` ignores it."""
+        obeys_pause = not (is_kept and self._until_idle)
         ids, event = {one.id for one in batch}, events.build_event(one.record for one in batch)
         for attempt in itertools.count():
             try:
-                if (response := await self._call(batch, event, is_retry=attempt > 0)) is None:
+                if (response := await self._call(batch, event, is_retry=attempt > 0, obeys_pause=obeys_pause)) is None:
                     break
                 failed = self._read_response(response, ids)
+            except _Paused:
+                if not is_kept:
+                    break
+                await self._wait(FRESH_S)
+                if self._stopping.is_set():
+                    break
             except Unavailable as error:
                 if self._until_idle:
                     raise
@@ -241,12 +258,12 @@ class Poller:
                 return failed
         return None
 
-    async def _call(self, batch: list[_Lease], event: bytes, *, is_retry: bool) -> bytes | None:
-        """Calls the function once, and returns its response, or none if the queue is paused or a lease was lost."""
+    async def _call(self, batch: list[_Lease], event: bytes, *, is_retry: bool, obeys_pause: bool) -> bytes | None:
+        """Calls the function once, and returns its response, or none if a lease was lost. Raises _Paused."""
         async with self._turns:
             has_waited = is_retry or time.monotonic() - batch[0].began_s > FRESH_S
-            if has_waited and await self.source.check_paused():
-                return None
+            if obeys_pause and has_waited and await self.source.check_paused():
+                raise _Paused
             await self._renew([one for one in batch if one.handle in self._leases])
             if not all(one.handle in self._leases for one in batch):
                 return None
@@ -283,8 +300,12 @@ class Poller:
         return set()
 
     async def _pause(self) -> None:
+        await self._wait(self._backoff.compute_s(self._backoff.failures))
+
+    async def _wait(self, seconds: float) -> None:
+        """Waits for this time, or until a stop."""
         with suppress(TimeoutError):
-            await asyncio.wait_for(self._stopping.wait(), self._backoff.compute_s(self._backoff.failures))
+            await asyncio.wait_for(self._stopping.wait(), seconds)
 
     def _end(self, lease: _Lease, outcome: str, change: Change) -> None:
         if self._leases.pop(lease.handle, None):

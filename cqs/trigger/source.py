@@ -4,6 +4,7 @@ ChangeLeases works only on pools, to any queue by using SQS's batch actions."""
 from __future__ import annotations
 
 import asyncio
+import json
 import math
 import time
 from collections.abc import Callable
@@ -27,6 +28,8 @@ class QueueSource(Source):
     length in seconds."""
     arn: str
     visibility_s: int
+    receives_max = math.inf
+    """How often a message is received before it is dead-lettered."""
     refused_deletes = 0
     _system_attributes = _message_attributes = ("All",)
 
@@ -50,8 +53,8 @@ class QueueSource(Source):
         return max(self._lease_s, LEASE_S)
 
     async def open(self) -> None:
-        """Looks up the queue's URL, ARN and visibility timeout. Raises CallFailed, or with `is_retrying` waits for a
-        server that is down."""
+        """Looks up the queue's URL, ARN, visibility timeout and redrive policy. Raises CallFailed, or with
+        `is_retrying` waits for a server that is down."""
         while not self._url:
             try:
                 self._url = await self._open()
@@ -65,9 +68,10 @@ class QueueSource(Source):
     async def _open(self) -> str:
         name, account = self.location.name, self.location.account
         url = str((await self.client.call("GetQueueUrl", QueueName=name, QueueOwnerAWSAccountId=account))["QueueUrl"])
-        attributes = await self.client.get_queue_attributes(url, ["QueueArn", "VisibilityTimeout"])
+        attributes = await self.client.get_queue_attributes(url, ["QueueArn", "VisibilityTimeout", "RedrivePolicy"])
         self.arn, self.visibility_s = attributes["QueueArn"], int(attributes["VisibilityTimeout"])
         self._lease_s = self.visibility_s or LEASE_S
+        self.receives_max = float(json.loads(attributes.get("RedrivePolicy") or "{}").get("maxReceiveCount", math.inf))
         return url
 
     async def _send(self, batch: list[tuple[str, Change]]) -> dict[str, Any]:

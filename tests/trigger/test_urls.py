@@ -1,6 +1,7 @@
 """A function behind a URL, and what takes time: leases, windows, concurrency and a stop."""
 
 import asyncio
+import json
 import socket
 from contextlib import asynccontextmanager
 
@@ -184,3 +185,31 @@ async def test_a_pause_gives_back_a_batch_that_is_tried_again(create, port):
 
     assert await run == {"given_back": 2}
     assert [one["event"] for one in logs].count("queue_paused") == 1
+
+
+@pytest.mark.parametrize("end", ["resume", "stop"])
+async def test_a_pause_keeps_a_batch_that_would_become_dead_letters(create, port, monkeypatch, end):
+    async def handler(request):
+        return web.Response()
+
+    async def check_paused(self):
+        answers.append(await check(self))
+        return answers[-1]
+
+    stopping, answers, check, dead = asyncio.Event(), [], source.QueueSource.check_paused, create("dead")
+    monkeypatch.setattr(source.QueueSource, "check_paused", check_paused)
+    policy = {"deadLetterTargetArn": dead.client.queue_arn(dead.url), "maxReceiveCount": 1}
+    (queue := create("q", RedrivePolicy=json.dumps(policy))).send("a", "b")
+    run = start(port, stopping, concurrency=1)
+    await until(lambda: answers)
+    queue.client.pause_queue(queue_url=queue.url, untagged=True)
+    await until(lambda: answers.count(True) > 1)
+    assert queue.count() == (0, 2)
+    async with serve(port, handler):
+        if end == "resume":
+            queue.client.resume_queue(queue_url=queue.url)
+            await until(lambda: queue.count() == (0, 0))
+        stopping.set()
+
+        assert await run == {"completed" if end == "resume" else "given_back": 2}
+    assert dead.count() == (0, 0)
