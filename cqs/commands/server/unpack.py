@@ -42,7 +42,7 @@ def command(folder: str, replace: bool) -> None:
         raise click.BadParameter("name a folder, such as . for the current one", param_hint="FOLDER")
     root, sources = Path(folder), _find_sources()
     for name in sources:
-        _check_place(root / name)
+        _check_place(root, name)
     missing = [name for name in sources if not os.path.lexists(root / name)]
     changed = [name for name in sources if name not in missing and not _is_same(sources[name], root / name)]
     if changed and not replace:
@@ -91,8 +91,12 @@ def _walk(root: Path) -> Iterator[Path]:
         yield from (Path(parent, file) for file in files)
 
 
-def _check_place(path: Path) -> None:
-    """Raises CqsError if something that --replace does not remove is in the way of a file."""
+def _check_place(root: Path, name: Path) -> None:
+    """Raises CqsError if something that --replace does not remove is in the way of a file, or a link could lead it out
+    of `root`."""
+    path = root / name
+    if link := next((root / one for one in name.parents[:-1] if (root / one).is_symlink()), None):
+        raise CqsError(f"{link} is a link, where a folder belongs. Nothing was written; name another folder.")
     if path.is_dir():
         raise CqsError(f"{path} is a folder, where a file belongs. Nothing was written; name another folder.")
     nearest = next(parent for parent in path.parents if os.path.lexists(parent))

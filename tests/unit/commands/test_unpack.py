@@ -67,6 +67,21 @@ def test_nothing_is_written_if_something_is_in_the_way(tmp_path, file, folder, c
     assert set(tmp_path.rglob("*")) == before
 
 
+@pytest.mark.parametrize("link", ["deploy", "deploy/prometheus"])
+def test_only_the_named_folder_may_be_a_link(tmp_path, link):
+    named, folder, elsewhere = tmp_path / "named", tmp_path / "folder", tmp_path / "elsewhere"
+    elsewhere.mkdir()
+    (folder / link).parent.mkdir(parents=True)
+    (folder / link).symlink_to(elsewhere)
+    named.symlink_to(folder)
+
+    with pytest.raises(CqsError, match=f"{link} is a link"):
+        unpack(named, "--replace")
+    assert not list(elsewhere.iterdir())
+    (folder / link).unlink()
+    assert unpack(named).exit_code == 0
+
+
 @pytest.mark.parametrize("folder", ["", "-"])
 def test_an_empty_name_and_standard_output_are_refused(tmp_path, monkeypatch, folder):
     monkeypatch.chdir(tmp_path)
