@@ -112,6 +112,17 @@ async def test_failure_waiting_copies_and_publishes_are_shown(desk):
         assert "Only a pending webhook" in (await desk.post(f"{EVENTS}/ask?id={one.id}")).words
 
 
+async def test_a_subscription_says_how_many_copies_go_with_it(desk):
+    engine = desk.bench.engine
+    topic = await make_topic(engine, "events", {})
+    webhook = await subscribe(engine, topic, URL)
+    path = f"{EVENTS}/subscription?id={webhook.id}"
+    assert "discards" not in (await desk.get(path)).words
+
+    await fail(engine, topic, webhook)
+    assert "Unsubscribing discards 1 waiting copy." in (await desk.get(path)).words
+
+
 async def test_kept_copies_and_dead_letters_are_queued_again(desk):
     engine, dead = desk.bench.engine, await desk.bench.create("dead")
     topic = await make_topic(engine, "events", {})

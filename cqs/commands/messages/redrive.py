@@ -57,8 +57,10 @@ def command(
         _manage(session, source, is_cancelling=is_cancelling, is_waiting=is_waiting, is_listing=is_listing)
         return
     url = session.client.queue_url(queue)
-    before = count_messages(session.client, url)
-    started = _start_task(session, source, None if target is None else session.client.queue_arn(target), rate)
+    destination = None if target is None else session.client.queue_arn(target)
+    if (before := count_messages(session.client, url)) is not None:
+        session.warn(f"{counted(before.ready, 'message')} to move")
+    started = _start_task(session, source, destination, rate)
     _warn_of_pauses(session, url, target)
     if is_waiting:
         task = _wait(session, source)
@@ -68,7 +70,6 @@ def command(
     else:
         session.report(started, started["TaskHandle"])
         if before is not None:
-            session.warn(f"moving {counted(before.ready, 'message')}")
             _warn_of_rest(session, url, before._replace(ready=0))
 
 

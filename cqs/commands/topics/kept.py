@@ -85,14 +85,16 @@ def redrive(session: Session, topic: str, subscriber: str, is_dead: bool) -> Non
 @click.option("--yes", "is_sure", is_flag=True, help="Confirm the deletion.")
 def purge(session: Session, topic: str, subscriber: str, is_sure: bool) -> None:
     """Delete the copies that are kept for SUBSCRIBER."""
-    warn_of_no_effect("here: the command prints nothing", "form")
     size = ""
     if not is_sure:
         with suppress(CqsError):
             arn = find_subscription(session.client, topic, subscriber)
             size = f" ({session.client.call('PeekKeptCopies', SubscriptionArn=arn, MaxResults=0)['Kept']:,} now)"
     confirmed(is_sure, f"deleting the copies that are kept for {mask_password(subscriber)}{size}")
-    session.client.call("PurgeKeptCopies", SubscriptionArn=find_subscription(session.client, topic, subscriber))
+    arn = find_subscription(session.client, topic, subscriber)
+    session.client.call("PurgeKeptCopies", SubscriptionArn=arn)
+    if session.is_json:
+        session.show_json({"SubscriptionArn": arn, "Purged": True})
 
 
 def _list_troubled(session: Session, topic: str) -> Iterator[dict[str, object]]:

@@ -13,7 +13,6 @@ from cqs.auth.policy.lint import check_resource_policy
 from cqs.auth.topics import REFUSING
 from cqs.client import CallFailed, Client
 from cqs.commands.group import AliasedGroup
-from cqs.commands.no_effect import warn_of_no_effect
 from cqs.commands.parameters import pairs, read_attributes, read_body, read_policy, read_queue_attributes
 from cqs.commands.queues.create import add_fifo_suffix, find_or_create
 from cqs.commands.server_command import Session, confirmed, server_command, table
@@ -85,9 +84,11 @@ def show(session: Session, topic: str) -> None:
 @click.option("--yes", "is_sure", is_flag=True, help="Confirm the deletion.")
 def delete(session: Session, topic: str, is_sure: bool) -> None:
     """Delete a topic and its subscriptions; the queues stay."""
-    warn_of_no_effect("here: the command prints nothing", "form")
     confirmed(is_sure, f"deleting the topic {topic} and its subscriptions")
-    session.client.call_sns("DeleteTopic", TopicArn=find_topic(session.client, topic))
+    arn = find_topic(session.client, topic)
+    session.client.call_sns("DeleteTopic", TopicArn=arn)
+    if session.is_json:
+        session.show_json({"TopicArn": arn, "TopicDeleted": True})
 
 
 @server_command
@@ -188,9 +189,10 @@ def unsubscribe(session: Session, topic: str, subscriber: str) -> None:
     A queue of another account than the topic's is given by its URL or ARN. The receiver of a pending webhook may be
     asked to confirm once more, unless SUBSCRIBER is the subscription's ARN.
     """
-    warn_of_no_effect("here: the command prints nothing", "form")
     arn = find_subscription(session.client, topic, subscriber, may_ask=True)
     session.client.call_sns("Unsubscribe", SubscriptionArn=arn)
+    if session.is_json:
+        session.show_json({"SubscriptionArn": arn, "Unsubscribed": True})
 
 
 @server_command

@@ -8,13 +8,13 @@ import os
 import sys
 from contextlib import redirect_stderr, redirect_stdout
 from pathlib import Path
-from unittest.mock import patch
+from unittest.mock import AsyncMock, patch
 
 import pytest
 
 from cqs.cli import main
 from cqs.clock import SystemClock
-from cqs.store.cassandra import Options
+from cqs.store.cassandra import Options, schema
 from cqs.store.cassandra.probe import look
 from deploy.cluster.guardrails import LOGIN_FLAGS
 from tests.cassandra_server import free_ports
@@ -42,6 +42,21 @@ def test_the_schema_is_shown_with_its_reasons() -> None:
     assert code == 0
     assert "CREATE TABLE IF NOT EXISTS messages" in shown
     assert "tombstones" in shown
+
+
+@pytest.mark.parametrize(
+    ("flags", "is_warned"), [([], False), (["--replicas", "dc1=3"], False), (["--replicas", "dc1=1"], True)]
+)
+def test_replicas_that_the_keyspace_does_not_have_are_told(
+    monkeypatch: pytest.MonkeyPatch, flags: list[str], is_warned: bool
+) -> None:
+    for name, answer in ("apply", schema.Outcome.IN_PLACE), ("read_version", "1"), ("read_copies", {"dc1": 3}):
+        monkeypatch.setattr(schema, name, AsyncMock(return_value=answer))
+
+    code, out, errors = cqs("schema", "apply", *flags)
+
+    assert (code, "already in place" in out, bool(errors)) == (0, True, is_warned)
+    assert ("--replicas has no effect on an existing keyspace, which has dc1=3;" in errors) == is_warned
 
 
 def test_a_cluster_that_is_not_there_is_one_line() -> None:

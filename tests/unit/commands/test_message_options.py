@@ -27,7 +27,6 @@ __all__ = ["shell"]
         ("resend orders ID --to orders.fifo", "--delay 0", "--delay has no effect on a FIFO queue"),
         ("receive single", "--visibility 5", "--visibility has no effect"),
         ("topic kept events", "-n 1", "--count has no effect without SUBSCRIBER"),
-        ("topic purge events orders --yes", "-o json", "--output has no effect"),
         ("export orders", "--one-account", "--one-account has no effect"),
         ("export orders --no-messages", "--allow-incomplete", "--allow-incomplete has no effect"),
         ("export", "-o json", "--output has no effect without --file"),
@@ -65,3 +64,23 @@ async def test_a_number_of_a_published_message_may_come_from_a_file(shell: Shell
 
     (message,) = await shell.json("peek", "orders")
     assert message["MessageAttributes"] == {"size": {"DataType": "Number", "StringValue": "7"}}
+
+
+@pytest.mark.parametrize(
+    ("words", "done"),
+    [
+        ("purge events orders --yes", "Purged"),
+        ("unsubscribe events orders", "Unsubscribed"),
+        ("delete events --yes", ""),
+    ],
+)
+@pytest.mark.parametrize("is_json", [False, True])
+async def test_a_topic_s_changes_print_json_only_on_request(shell: Shell, words: str, done: str, is_json: bool) -> None:
+    topic = await shell.json("topic", "create", "events")
+    subscription = await shell.json("topic", "subscribe", "events", "orders")
+
+    if is_json:
+        expected = subscription | {done: True} if done else topic | {"TopicDeleted": True}
+        assert await shell.json("topic", *words.split()) == expected
+    else:
+        assert await shell.text("topic", *words.split()) == ""

@@ -155,7 +155,7 @@ async def test_waiting_for_a_redrive_shows_progress(shell: Shell, monkeypatch: p
 
     result = await shell.run("redrive", "dead-1", "--wait")
 
-    assert (result.stdout, result.stderr) == ("", "moved 0 of 2\n")
+    assert (result.stdout, result.stderr) == ("", "cqs: 2 messages to move\nmoved 0 of 2\n")
 
 
 @pytest.mark.parametrize(("is_terminal", "expected"), [(False, "0\n5\n"), (True, "\r0\r\r1\r\r5\r\r")])

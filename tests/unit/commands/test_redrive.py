@@ -33,7 +33,17 @@ async def test_what_is_in_flight_or_delayed_is_told(shell, dead, options):
 
     assert result.exit_code == 0
     assert "left in dead-1: 4 in flight, 1 delayed;" in result.stderr
-    assert ("COMPLETED 6 6" if options else "moving 6 messages") in " ".join(result.output.split())
+    assert ("COMPLETED 6 6" if options else "6 messages to move") in " ".join(result.output.split())
+
+
+@pytest.mark.parametrize("options", [[], ["--wait"]])
+async def test_the_count_is_told_before_the_move_starts(shell, dead, options):
+    await shell.text("redrive", "dead-1")
+
+    refused = await shell.run("redrive", "dead-1", *options)
+
+    assert refused.exit_code == 1
+    assert refused.stderr.startswith("cqs: 10 messages to move\n")
 
 
 @pytest.mark.parametrize(("paused", "options"), [("dead-1", []), ("orders-1", []), ("orders", ["--to", "orders"])])
