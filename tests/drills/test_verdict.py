@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from tests.drills.history import (
@@ -348,3 +350,11 @@ def test_a_server_that_is_cut_off_may_lose_standard_leases_only_until_its_own_la
     history.isolated.append(Fault("cut off", 1, 5))
 
     assert judge(history).causes == {cause: 1}
+
+
+@pytest.mark.parametrize("is_given_back", [True, False])
+def test_long_poll_that_began_first_may_get_a_message_second_if_it_was_given_back(is_given_back: bool) -> None:
+    story = Story().send(1).receive(2, 1).let_go(2.2, 1, is_given_back=is_given_back).receive(2.3, 1, count=2)
+    story.history.receives[-1] = replace(story.history.receives[-1], started_s=1)
+
+    assert story.delete(3, 1).judge().hidden_too_short == (not is_given_back)

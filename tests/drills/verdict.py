@@ -128,7 +128,7 @@ class _Facts:
         for receive in sorted(history.receives, key=lambda one: (one.started_s, one.ended_s)):
             if receive.number is not None:
                 self.received[receive.queue, receive.number].append(receive)
-                self.received_by_id[receive.queue, receive.message_id].append(receive)
+                _insert_as_served(self.received_by_id[receive.queue, receive.message_id], receive)
         self.deletes: dict[_Id, list[Delete]] = _by_id(history.deletes)
         self.let_go: dict[_Id, list[LetGo]] = _by_id(history.let_go)
         self.withheld = {
@@ -181,6 +181,15 @@ class _Facts:
         """When its delete was first acknowledged."""
         ends = [one.ended_s for one in self.deletes.get(message, ()) if one.outcome is Outcome.DONE]
         return min(ends, default=None)
+
+
+def _insert_as_served(receives: list[Receive], receive: Receive) -> None:
+    """Adds a receive that began after the others. A long poll that was still waiting, and has a higher count, got the
+    message after it."""
+    place = len(receives)
+    while place and receives[place - 1].ended_s > receive.started_s and receives[place - 1].count > receive.count:
+        place -= 1
+    receives.insert(place, receive)
 
 
 def _by_id(records: Iterable[_Record]) -> dict[_Id, list[_Record]]:
