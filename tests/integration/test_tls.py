@@ -6,6 +6,7 @@ from __future__ import annotations
 import contextlib
 import fcntl
 import http.client
+import io
 import json
 import os
 import select
@@ -106,11 +107,11 @@ def test_a_certificate_that_vanishes_while_it_is_read_is_refused(
 
     certificate = Certificate(Vanishing(tmp_path / "cert.pem"), Vanishing(tmp_path / "key.pem"))
 
-    def read_and_vanish(path: Path) -> bytes:
+    def open_and_vanish(path: Path, mode: str) -> io.BytesIO:
         path.unlink()
-        return b""
+        return io.BytesIO()
 
-    monkeypatch.setattr(Vanishing, "read_bytes", read_and_vanish)
+    monkeypatch.setattr(Vanishing, "open", open_and_vanish)
     with pytest.raises(ConfigError, match="can't be read"):
         certificate.reload()
 
