@@ -21,7 +21,7 @@ from tests.protocol.extension_world import refused, told, world_with
 from tests.protocol.world import STANDARD, headers_of, json_request, make_world, read_answer, wire_of
 from tests.unit.sources import ROOT
 
-OWN = [operation.name for operation in EXTENSIONS if operation.name != "ListQueues"]
+OWN = [operation.name for operation in EXTENSIONS if operation.name not in ("ListQueues", "GetQueueAttributes")]
 
 
 async def measured() -> Bench:
@@ -31,10 +31,10 @@ async def measured() -> Bench:
     return replace(bench, engine=replace(bench.engine, listener=listener))
 
 
-def test_nothing_of_aws_is_replaced_but_the_listing() -> None:
+def test_nothing_of_aws_is_replaced_but_the_listing_and_the_attributes() -> None:
     changed = [target for target, operation in BY_TARGET.items() if EXTENDED[target] is not operation]
 
-    assert changed == [b"AmazonSQS.ListQueues"]
+    assert changed == [b"AmazonSQS.ListQueues", b"AmazonSQS.GetQueueAttributes"]
 
 
 def test_every_member_is_described() -> None:
@@ -66,6 +66,18 @@ async def test_strict_server_lists_all_queues_whatever_else_is_said() -> None:
     answer = await told(world, "ListQueues", ContainingMessagesOnly=True)
 
     assert len(answer["QueueUrls"]) == 2
+
+
+@pytest.mark.parametrize("is_strict", [False, True])
+@pytest.mark.parametrize("is_asked", [False, True])
+async def test_attributes_have_pauses_only_if_a_server_with_extensions_is_asked(
+    is_strict: bool, is_asked: bool
+) -> None:
+    world, asked = await make_world(is_strict=is_strict), {"IncludePauses": True} if is_asked else {}
+
+    answer = await told(world, "GetQueueAttributes", QueueUrl=STANDARD, AttributeNames=["All"], **asked)
+
+    assert answer.keys() == ({"Attributes", "Pauses"} if is_asked and not is_strict else {"Attributes"})
 
 
 @pytest.mark.parametrize("action", OWN)
