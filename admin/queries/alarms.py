@@ -167,7 +167,7 @@ def _failing_messages(context: RequestContext, is_wanted: Callable[[QueueName], 
         if stats.dead_lettered > DEAD_LETTERED_MAX and is_wanted(name := QueueName(stats.account, stats.name)):
             count = count_recent(stats.ring, "dead_lettered", context.now_ms)
             if count > DEAD_LETTERED_MAX and (queue := engine.registry.get(name)):
-                text = f"{queue.name} has moved {number(count)} messages to its dead-letter queue"
+                text = f"{queue.name} has moved {counted(count, 'message')} to its dead-letter queue"
                 text += f" in the last ten minutes{_describe_scope(context)}."
                 yield Alarm(DANGER, -float(count), text, context.links.queue(queue), "Look")
 

@@ -1,6 +1,7 @@
 """The id and the number that each attempt at a call carries, also through the loops that retry above the client."""
 
 import asyncio
+import math
 import time
 from functools import partial
 
@@ -67,7 +68,7 @@ async def test_a_job_that_is_sent_again_keeps_its_id_unless_it_shares_the_call()
 async def test_a_consumer_retries_an_unanswered_receive_once_it_has_room_for_its_messages():
     with ScriptedServer(hang_up, THROTTLED) as server:
         source = Source(Location(server.url, None, "orders"), 30, Metrics(), is_retrying=True)
-        source._url = URL
+        source._url, source._check_pause_at_s = URL, math.inf
         async with source.client:
             for _ in range(2):
                 with pytest.raises(CallFailed):
