@@ -30,7 +30,7 @@ SUBJECTS_MAX = 1_000
 """The most failing subjects that are tracked for each kind of work. More would add nothing, since only the kind is
 reported."""
 EFFECTS_MAX = 5
-"""The most effects that one trouble spells out."""
+"""How many effects a trouble spells out before it only counts the rest, unless that is just one."""
 STORE, CACHE, HANG = "store", "Redis", "hang"
 """The causes that many kinds of work may share."""
 Subject = str | int
@@ -55,8 +55,9 @@ class Trouble(NamedTuple):
 
     def describe_effects(self) -> str:
         effects = list(dict.fromkeys(work.effect for work in self.works))
-        more = [f"{len(effects) - EFFECTS_MAX} more kinds of work are affected."] * (len(effects) > EFFECTS_MAX + 1)
-        return " ".join([*effects[: EFFECTS_MAX if more else None], *more])
+        if (rest := len(effects) - EFFECTS_MAX) > 1:
+            effects[EFFECTS_MAX:] = [f"{rest} more kinds of work are affected."]
+        return " ".join(effects)
 
     def describe(self) -> str:
         names = ", ".join(work.name for work in self.works)

@@ -32,7 +32,7 @@ from cqs.util.failures import (
 from cqs.util.retry import Backoff
 
 RESTART_S, RESTART_S_MAX = 1.0, 30.0
-"""The pauses after failed steps. They never grow beyond the loop's period, so a quick loop recovers quickly."""
+"""The first and the longest pause after a failed step. Pauses double only up to the loop's period."""
 STEP_S_MAX = 40.0
 LOG_PERIOD_S = 60.0
 """How often a failure that goes on is logged."""
