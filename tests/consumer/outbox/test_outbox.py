@@ -150,8 +150,8 @@ def test_bad_rows_stay_with_their_reason_and_block_no_other(shop, sql, client):
 
 @pytest.mark.parametrize("engine", ["sqlite"], indirect=True)
 def test_invalid_utf8_blocks_no_other_row(shop, sql, client):
-    for column, row_id in zip(("job", "pool", "id"), shop.leave("bad", "bad", "bad", "good"), strict=False):
-        damaged = "replace(job, 'bad', x'ff')" if column == "job" else f"{column} || x'ff'"
+    for column, row_id in zip(("job", "pool", "id"), shop.leave("torn", "torn", "torn", "good"), strict=False):
+        damaged = "replace(job, 'torn', x'ff')" if column == "job" else f"{column} || x'ff'"
         sql(f"UPDATE cqs_outbox SET {column} = {damaged} WHERE id = '{row_id}'")
 
     shop.drain()
