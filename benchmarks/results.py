@@ -11,6 +11,8 @@ from pathlib import Path
 
 import msgspec
 
+import cqs
+
 FOLDER = Path(__file__).parent / "results"
 
 
@@ -123,7 +125,7 @@ class Run(msgspec.Struct, kw_only=True):
 
 
 def machine() -> dict[str, str]:
-    """Describes the machine it ran on."""
+    """Describes the machine of a run, and the CQS that it measures."""
     model = [line for line in _lines("/proc/cpuinfo") if line.startswith("model name")]
     memory = [line for line in _lines("/proc/meminfo") if line.startswith("MemTotal")]
     return {
@@ -132,6 +134,7 @@ def machine() -> dict[str, str]:
         "memory": f"{int(memory[0].split()[1]) / 1e6:.0f} GB" if memory else "",
         "system": platform.platform(),
         "python": platform.python_version(),
+        "version": cqs.__version__,
         "commit": _commit(),
     }
 
