@@ -21,7 +21,7 @@ from cqs.journal.archive import open_archive
 from cqs.journal.uploading import Backlog
 from cqs.util.child_process import Child
 from cqs.util.failures import report_progress, report_success
-from cqs.util.loops import DONE, Loop, Pause
+from cqs.util.loops import DONE, Loop, Sleep
 
 RESTART_S = 1.0
 STOP_S_MAX = 120.0
@@ -76,7 +76,7 @@ class Uploader:
             reason = self.backlog.failure or "the storage is slow"
             _log.error("journal_not_uploaded", folder=str(self._folder), bytes=self.backlog.size, reason=reason)
 
-    async def _upload(self) -> Pause | None:
+    async def _upload(self) -> Sleep | None:
         """Runs the process, which ends only at the stop or by a failure."""
         failure = await self._run_process()
         if self._is_stopping:

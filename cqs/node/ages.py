@@ -32,7 +32,7 @@ from cqs.service.counts import add_counts, complete_age, count_entries
 from cqs.service.engine import Engine
 from cqs.sharding.shard import shard_of
 from cqs.util.failures import isolate, report_progress
-from cqs.util.loops import Loop, Pause
+from cqs.util.loops import Loop, Sleep
 
 PERIOD_MS = 30_000
 """The pause between rounds. Younger messages are left to the cache: most would be gone long before the next round."""
@@ -77,7 +77,7 @@ class AgeFinder:
         is_reporting = self._engine.metrics.is_leader() or cluster.maintenance.is_held
         return PERIOD_MS / 1_000 * (1 if is_reporting else cluster.membership.roster.stride)
 
-    async def step(self) -> Pause:
+    async def step(self) -> Sleep:
         """Makes one round over the queues that may hold messages."""
         engine, clock = self._engine, self._engine.clock
         uids = {one.uid for one in engine.coherence.activity.list_active()}
@@ -99,7 +99,7 @@ class AgeFinder:
         for storage_id in self._searches.keys() - searched:
             del self._searches[storage_id]
             engine.metrics.depths.stored_oldest_ms.pop(storage_id, None)
-        return Pause(self._choose_pause_s())
+        return Sleep(self._choose_pause_s())
 
     async def _survey(self, shards: Sequence[Queue]) -> Sequence[ShardSummary | None]:
         with suppress(CacheUnavailable):

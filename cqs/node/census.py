@@ -32,7 +32,7 @@ from cqs.queue import Queue
 from cqs.service.engine import Engine
 from cqs.store.coordination import PERIOD_MS as MARK_MS
 from cqs.util.failures import report_failure, report_progress, report_success
-from cqs.util.loops import DONE, Loop, Pause
+from cqs.util.loops import DONE, Loop, Sleep
 
 LOOK_S = 1.0
 ROUND_MESSAGES, ROUND_S = 100_000, 30.0
@@ -80,7 +80,7 @@ class CensusRecorder:
         clock, journal = self._engine.clock, self._journal
         due_s, dropped, was_counting = 0.0, journal.dropped, self._is_counting
 
-        async def look() -> Pause | None:
+        async def look() -> Sleep | None:
             nonlocal due_s, dropped, was_counting
             if self._engine.cluster.homes is not None:
                 return DONE

@@ -20,7 +20,7 @@ from cqs.node import bootstrap
 from cqs.service.engine import Engine
 from cqs.service.moves import tasks as move_tasks
 from cqs.util.failures import report_failure
-from cqs.util.loops import Loop, Pause
+from cqs.util.loops import Loop, Sleep
 
 UNSETTLED_MS = 250
 _log = structlog.get_logger("cqs.heartbeat")
@@ -43,7 +43,7 @@ class _Turns:
     def __init__(self, engine: Engine) -> None:
         self._engine, self._is_beat_failing, self._is_work_failing = engine, False, False
 
-    async def beat(self) -> Pause:
+    async def beat(self) -> Sleep:
         """Beats faster while shards are moving. A slow heartbeat shortens the pause, since its lease must last until
         the next one has ended."""
         engine, began_s = self._engine, self._engine.clock.monotonic_s()
@@ -57,7 +57,7 @@ class _Turns:
             self._is_beat_failing = True
         is_calm = self._is_beat_failing or engine.cluster.membership.is_settled
         period_s = (HEARTBEAT_MS if is_calm else UNSETTLED_MS) / 1_000
-        return Pause(max(0, period_s - (engine.clock.monotonic_s() - began_s)))
+        return Sleep(max(0, period_s - (engine.clock.monotonic_s() - began_s)))
 
     async def work(self) -> None:
         try:

@@ -32,7 +32,7 @@ from cqs.errors import CqsError, StoreUnavailable
 from cqs.journal.journal import Journal
 from cqs.store.coordination import Node
 from cqs.store.interface import Store
-from cqs.util.loops import DONE, Loop, Pause
+from cqs.util.loops import DONE, Loop, Sleep
 
 LOOK_S = 1
 """How often the heartbeats are compared with the record, both in memory."""
@@ -90,11 +90,11 @@ class RunRecorder:
         effect = "An audit may overlook a server whose journal is missing."
         return Loop("runs", effect, self._take_turn, LOOK_S, self._clock, first_s=self._choose_pause_s())
 
-    async def _take_turn(self) -> Pause:
+    async def _take_turn(self) -> Sleep:
         if self._runs == {}:
             return DONE
         await self.step()
-        return Pause(self._choose_pause_s())
+        return Sleep(self._choose_pause_s())
 
     def _choose_pause_s(self) -> float:
         return RENEW_MS / 1_000 if self._cluster.is_standalone and self._runs else LOOK_S

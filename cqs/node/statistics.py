@@ -51,7 +51,7 @@ from cqs.sharding.server_list import ServerState
 from cqs.sharding.shard import shard_of
 from cqs.topic import INTERNAL_ACCOUNTS
 from cqs.util.failures import report_failure
-from cqs.util.loops import Loop, Pause
+from cqs.util.loops import Loop, Sleep
 
 PAUSED_SERIES_MAX = 20
 SENDS = tuple(name for name, one in SQS.items() if one.permission == "SendMessage")
@@ -117,9 +117,9 @@ class Sampler:
         """Returns a loop that takes a sample every SAMPLE_S, the first one at once."""
         clock = self._engine.clock
 
-        async def step() -> Pause:
+        async def step() -> Sleep:
             await self.sample(SPREAD_S if self._samples else 0.0)
-            return Pause(SAMPLE_S - clock.now_ms() / 1_000 % SAMPLE_S)
+            return Sleep(SAMPLE_S - clock.now_ms() / 1_000 % SAMPLE_S)
 
         return Loop("statistics", "Charts and metrics show old counts of messages.", step, SAMPLE_S, clock, first_s=0)
 

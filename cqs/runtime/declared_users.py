@@ -25,7 +25,7 @@ from cqs.runtime.mounted_files import POLL_S, MountedFiles
 from cqs.service.engine import Engine
 from cqs.util.aio import wait_for_any
 from cqs.util.failures import report_progress
-from cqs.util.loops import DONE, Loop, Pause
+from cqs.util.loops import DONE, Loop, Sleep
 from cqs.util.text import read_bytes
 
 RETRY_S = 5.0
@@ -81,7 +81,7 @@ class Reloader:
     def build_loop(self) -> Loop:
         return Loop("users file", "Edits of the users file are not applied.", self._reload, 0, step_s_max=APPLY_S_MAX)
 
-    async def _reload(self) -> Pause | None:
+    async def _reload(self) -> Sleep | None:
         """Waits until the file is due, and applies it. A bad file is reported and changes nothing; any other failure
         is tried again."""
         if not self.config.security.users_file:
@@ -94,7 +94,7 @@ class Reloader:
             _log.error("users_file_not_reloaded", reason=str(error))
             if not isinstance(error, ConfigError):
                 self.requested.set()
-                return Pause(RETRY_S)
+                return Sleep(RETRY_S)
             await self.engine.change_log.write(_build_actor(self.accounts), _ACTION, Change(error=str(error)))
         except Exception:
             self.requested.set()

@@ -34,7 +34,7 @@ from cqs.store.interface import PairServer, Store
 from cqs.store.scans import StoreScans
 from cqs.util.aio import cancel_all
 from cqs.util.failures import HANG, STORE, Failures, find_failures, isolate, report_progress
-from cqs.util.loops import DONE, Loop, Pause
+from cqs.util.loops import DONE, Loop, Sleep
 
 REHEARSE_S, RETRY_S = 15.0, 1.0
 """The pause between two rehearsals, and after one that has failed."""
@@ -113,7 +113,7 @@ def list_failing_work(failures: Failures, election: Election) -> list[str]:
     return [one.describe() for one in failures.list_troubles()]
 
 
-async def _try_settling(config: Config, backend: Backend) -> Pause | None:
+async def _try_settling(config: Config, backend: Backend) -> Sleep | None:
     """Settles the journal's open intents, which the active server can't see. If a term begins first, that does it."""
     with isolate("", "settling_postponed"):  # Each attempt begins a file, so the next one waits for the whole period.
         async with backend.borrow_store() as store:

@@ -26,7 +26,7 @@ from cqs.config.settings import Listening
 from cqs.config.tls_files import find_pair, load_chain
 from cqs.errors import ConfigError
 from cqs.runtime.mounted_files import POLL_S, MountedFiles
-from cqs.util.loops import DONE, Loop, Pause
+from cqs.util.loops import DONE, Loop, Sleep
 from cqs.util.text import read_bytes
 
 _DAY_S = 86_400
@@ -80,7 +80,7 @@ class Certificate:
     def build_loop(self) -> Loop:
         """Returns the loop that follows renewals. It ends at once unless the files are those of a mounted Secret."""
 
-        def follow() -> Pause | None:
+        def follow() -> Sleep | None:
             self.reload_if_renewed()
             return None if self._mounted else DONE
 

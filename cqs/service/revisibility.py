@@ -42,7 +42,7 @@ from cqs.queue import Queue
 from cqs.service.engine import Engine
 from cqs.sharding.shard import Shard, shard_of
 from cqs.util.failures import isolate, report_failure, report_progress
-from cqs.util.loops import Loop, Pause
+from cqs.util.loops import Loop, Sleep
 
 SHARDS_MAX, MESSAGES_MAX = 100, 1_000
 PAUSE_MIN_MS, PAUSE_MAX_MS = 5, 50
@@ -67,7 +67,7 @@ class _Worker:
         self._due_ms: int | None = None
         """When the work is due for which the pause ends, if it ends for any."""
 
-    async def take_turn(self) -> Pause:
+    async def take_turn(self) -> Sleep:
         engine, clock = self._engine, self._engine.clock
         if self._due_ms is not None:
             engine.metrics.due_lag.observe(max(0, clock.now_ms() - self._due_ms) * 1_000_000)
@@ -92,7 +92,7 @@ class _Worker:
         self._is_due = wait_ms is not None and wait_ms <= pause_ms
         if wait_ms is not None and pause_ms == max(wait_ms, PAUSE_MIN_MS) and not self._is_failing:
             self._due_ms = now_ms + wait_ms
-        return Pause(pause_ms / 1_000)
+        return Sleep(pause_ms / 1_000)
 
 
 def _compute_pause_ms(cluster: Cluster, now_ms: int, wait_ms: float) -> float:

@@ -41,15 +41,15 @@ _retry_log = structlog.get_logger("cqs.retry")
 _log = structlog.get_logger("cqs.background")
 
 
-class Pause(NamedTuple):
+class Sleep(NamedTuple):
     """What a step returns to replace the period before the next one."""
 
     duration_s: float
 
 
-DONE = Pause(math.inf)
+DONE = Sleep(math.inf)
 """What a step returns to end its loop."""
-Step = Callable[[], Awaitable[Pause | None] | Pause | None]
+Step = Callable[[], Awaitable[Sleep | None] | Sleep | None]
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,17 +134,17 @@ class _Supervisor:
             if loop.wake is not None:
                 loop.wake.clear()
             run.begin_step()
-            pause = loop.step()
-            if isinstance(pause, Awaitable):
-                pause = await pause
+            sleep = loop.step()
+            if isinstance(sleep, Awaitable):
+                sleep = await sleep
             run.end_step()
             if self._logged is not None:
                 self._logged = None
                 self._backoff.reset()
                 _log.info("background_work_resumed", work=loop.name)
-            if pause == DONE:
+            if sleep == DONE:
                 return
-            await self._pause(loop.period_s if pause is None else pause.duration_s)
+            await self._pause(loop.period_s if sleep is None else sleep.duration_s)
 
     async def _pause(self, duration_s: float) -> None:
         if self._loop.wake is None or not duration_s:

@@ -20,7 +20,7 @@ from cqs.runtime.tls import load_certificate
 from cqs.server import serve
 from cqs.util import failures
 from cqs.util.aio import cancel_all, wait_for_any
-from cqs.util.loops import DONE, Loop, Pause
+from cqs.util.loops import DONE, Loop, Sleep
 from tests.cassandra_server import options_of, to_flags
 from tests.check_loops import list_server_sources
 from tests.needs import needs
@@ -81,7 +81,7 @@ class Victim:
             if self._fault == "hang":
                 await self._hang()
             elif not (step := await self._race(self.loop.step)).cancelled():
-                return Pause(3_600) if step.result() == DONE and self._is_kept(self.loop) else step.result()
+                return Sleep(3_600) if step.result() == DONE and self._is_kept(self.loop) else step.result()
 
     async def _hang(self):
         """Spares the test the time for which a step may be silent."""

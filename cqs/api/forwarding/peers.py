@@ -18,7 +18,7 @@ from cqs.clock import Clock
 from cqs.store.election import Election
 from cqs.store.interface import PairServer
 from cqs.util.failures import isolate
-from cqs.util.loops import Loop, Pause
+from cqs.util.loops import Loop, Sleep
 
 PROBE_S, SEARCH_S = 1.0, 0.05
 """The time between two probes of a server: normally, and while calls wait for an active server."""
@@ -96,7 +96,7 @@ class Peers:
         effect, period_s = "Calls may not be passed on to the active server.", PROBE_S - SEARCH_S
         return Loop("peer probes", effect, self._probe, period_s, first_s=0, wake=self._is_wanted, on_stop=self._close)
 
-    async def _probe(self) -> Pause | None:
+    async def _probe(self) -> Sleep | None:
         """Begins a probe of each server, in a task of its own, so that one that hangs delays no other."""
 
         async def probe(link: Link) -> None:
@@ -108,7 +108,7 @@ class Peers:
             if link not in self._probes or self._probes[link].done():
                 self._probes[link] = asyncio.create_task(probe(link))
         await asyncio.sleep(SEARCH_S)
-        return None if self.purpose is Purpose.PROBE else Pause(0)
+        return None if self.purpose is Purpose.PROBE else Sleep(0)
 
     def _close(self) -> None:
         for key in list(self._links):

@@ -48,7 +48,7 @@ from cqs.cache.redis.url import Address
 from cqs.errors import CacheUnavailable
 from cqs.util.aio import with_timeout
 from cqs.util.failures import record_failure, report_progress, report_success
-from cqs.util.loops import DONE, Loop, Pause
+from cqs.util.loops import DONE, Loop, Sleep
 from cqs.util.resolver import FIRST_S, RESOLVER
 from cqs.util.retry import Backoff
 
@@ -247,7 +247,7 @@ class Connection:
             driver.abort()
         self._lost.set()
 
-    async def _run(self) -> Pause:
+    async def _run(self) -> Sleep:
         """Tries to connect, and waits until that connection is lost."""
         if self._is_closed:
             return DONE
@@ -280,7 +280,7 @@ class Connection:
             report_progress()
             if driver is not None:
                 await driver.disconnect(nowait=True)
-        return Pause(self._rng.random() * self._backoff.take_s())
+        return Sleep(self._rng.random() * self._backoff.take_s())
 
     async def _find_master(self) -> None:
         """Asks the Sentinels which server to connect to. While no Sentinel answers, the last master is tried: the

@@ -66,7 +66,7 @@ from cqs.errors import CqsError
 from cqs.sharding.shard import Shard, shard_of
 from cqs.store.coordination import DirtyMark
 from cqs.util.failures import report_failure
-from cqs.util.loops import Loop, Pause
+from cqs.util.loops import Loop, Sleep
 
 COVER_MS = 600_000
 FRESH_S = 1.0
@@ -172,19 +172,19 @@ class DirtyMarks(Mechanism):
         effect = "Receives are slow, since they are checked against the store."
         return Loop("dirty marks", effect, self._poll, POLL_S, self.clock, first_s=0)
 
-    async def _poll(self) -> Pause:
+    async def _poll(self) -> Sleep:
         """Reads the marks if they are needed, or the last read is IDLE_POLL_S old. While the store is unreachable,
         every shard is suspect and nothing is delivered, so a failed read is repeated at the usual pace."""
         began_s = self.clock.monotonic_s()
         is_idle = self._has_polled and not self.own and began_s - self._needed_s >= IDLE_AFTER_S
         if is_idle and (left_s := round(self._read_s + IDLE_POLL_S - began_s, 3)) > 0:
-            return Pause(min(left_s, POLL_S))
+            return Sleep(min(left_s, POLL_S))
         self._has_polled = True
         try:
             await self.read()
         except CqsError as error:
             report_failure(error)
-        return Pause(max(POLL_S, self.clock.monotonic_s() - began_s))
+        return Sleep(max(POLL_S, self.clock.monotonic_s() - began_s))
 
     async def read(self) -> None:
         """Reads all marks once."""

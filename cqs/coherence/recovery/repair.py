@@ -38,7 +38,7 @@ from cqs.errors import CacheUnavailable
 from cqs.queue import Queue
 from cqs.sharding.shard import Shard, shard_of
 from cqs.util.failures import isolate, report_failure, report_progress, report_success
-from cqs.util.loops import Loop, Pause
+from cqs.util.loops import Loop, Sleep
 from cqs.util.retry import Backoff
 
 PAUSE_MS, PAUSE_MS_MAX = 100, 3_000
@@ -63,9 +63,9 @@ class Repair(Mechanism):
     def build_loop(self) -> Loop:
         backoff = Backoff(2 * PAUSE_MS / 1_000, PAUSE_MS_MAX / 1_000)
 
-        async def repair() -> Pause | None:
+        async def repair() -> Sleep | None:
             if len(self.dirty) > 0 and await self.step():
-                return Pause(backoff.take_s())
+                return Sleep(backoff.take_s())
             backoff.reset()
             return None
 

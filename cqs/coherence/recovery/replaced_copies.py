@@ -16,7 +16,7 @@ from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import READ_AT_ONCE
 from cqs.util.failures import isolate, report_progress
-from cqs.util.loops import Loop, Pause
+from cqs.util.loops import Loop, Sleep
 
 POLL_S, REST_S = 0.5, 3.0
 EARLIER_MS = 10_000
@@ -35,12 +35,12 @@ class ReplacedCopies(Mechanism):
         effect = "A send that was retried after a node died may be delivered twice."
         return Loop("replaced copies", effect, self._poll, POLL_S, self.clock)
 
-    async def _poll(self) -> Pause | None:
+    async def _poll(self) -> Sleep | None:
         if not self.repeats.unmatched:
             return None
         began_s = self.clock.monotonic_s()
         await self.step()
-        return Pause(max(REST_S, self.clock.monotonic_s() - began_s) + POLL_S)
+        return Sleep(max(REST_S, self.clock.monotonic_s() - began_s) + POLL_S)
 
     async def step(self) -> None:
         """Searches each shard that has had an unmatched repeat since its last search."""

@@ -55,7 +55,7 @@ from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
 from cqs.store.scans import DeepScan
 from cqs.util.failures import Subject, Work, find_failures, isolate, report_failure, report_progress
-from cqs.util.loops import DONE, Loop, Pause
+from cqs.util.loops import DONE, Loop, Sleep
 
 PASS_MS, MISSING_MS, POLL_MS = 60_000, 5_000, 1_000
 QUEUE_PAUSE_MS, FULL_PAUSE_MS, COLD_PAUSE_MS = 200, 2_000, 10
@@ -154,7 +154,7 @@ class Sweep(Mechanism):
             queues = self.shared.rng.sample(shards, len(shards))
             await self._sweep(queues, FULL_PAUSE_MS, lambda: self.cluster.maintenance.is_held)
 
-    async def _run_cold_pass(self) -> Pause | None:
+    async def _run_cold_pass(self) -> Sleep | None:
         """Sweeps the queues that are unseen since a cold start, until none is left."""
         if not self.unseen:
             return DONE

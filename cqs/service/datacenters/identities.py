@@ -10,7 +10,7 @@ A node that only watched the version would go on accepting that key.
 from __future__ import annotations
 
 from cqs.service.engine import Engine
-from cqs.util.loops import DONE, Loop, Pause
+from cqs.util.loops import DONE, Loop, Sleep
 
 PAUSE_S = 10.0
 
@@ -18,7 +18,7 @@ PAUSE_S = 10.0
 def build_loop(engine: Engine) -> Loop:
     """Returns a loop that reloads users and keys. It ends if there is only one data centre."""
 
-    async def step() -> Pause | None:
+    async def step() -> Sleep | None:
         if engine.cluster.global_store is None or engine.accounts is None:
             return DONE
         await engine.accounts.reload()

@@ -52,7 +52,7 @@ from cqs.store.global_store import GlobalStore, QueueChange
 from cqs.store.interface import READ_AT_ONCE, Move
 from cqs.util.aio import run_concurrently
 from cqs.util.failures import isolate, report_progress
-from cqs.util.loops import DONE, Loop, Pause
+from cqs.util.loops import DONE, Loop, Sleep
 
 PAUSE_S = 3.0
 NAMES_AT_ONCE = 4
@@ -64,7 +64,7 @@ _log = structlog.get_logger("cqs.reconciliation")
 def build_loop(engine: Engine) -> Loop:
     """Returns a loop that reconciles while this node leads. It ends if there is only one data centre."""
 
-    async def take_turn() -> Pause | None:
+    async def take_turn() -> Sleep | None:
         if (store := engine.cluster.global_store) is None:
             return DONE
         if engine.cluster.leadership.is_held:

@@ -41,7 +41,7 @@ from cqs.sharding.shard import shard_of
 from cqs.store.interface import Move, MoveStatus, MoveTask
 from cqs.util.aio import cancel_all
 from cqs.util.failures import report_failure, report_progress
-from cqs.util.loops import DONE, Loop, Pause, retry_forever
+from cqs.util.loops import DONE, Loop, Sleep, retry_forever
 from cqs.util.retry import Backoff
 
 NO_QUEUE = "AWS.SimpleQueueService.NonExistentQueue"
@@ -108,22 +108,22 @@ class _Mover:
         effect = "A move task does not go on."
         return Loop("move task", effect, self._take_turn, 0, self._engine.clock, subject=self._handle)
 
-    async def _take_turn(self) -> Pause:
+    async def _take_turn(self) -> Sleep:
         engine, handle = self._engine, self._handle
         if not engine.cluster.leadership.is_held:
             return DONE
         try:
             if self._held_until_ms is None:
                 self._held_until_ms = await _begin(engine, handle)
-                return Pause(0)  # That may have taken longer than this node leads.
+                return Sleep(0)  # That may have taken longer than this node leads.
             wait_ms = await _finish_on_cancel(step(engine, handle, self._held_until_ms))
         except Exception as error:
             _log.warning("move_task_step_failed", reason=report_failure(error))
             if not isinstance(error, CqsError) and (task := engine.moves.get(handle)) and task.status in ACTIVE:
                 await _finish_on_cancel(_end(engine, task, MoveStatus.FAILED, BUG))
-            return Pause(self._backoff.take_s())
+            return Sleep(self._backoff.take_s())
         self._backoff.reset()
-        return DONE if wait_ms is None else Pause(wait_ms / 1_000)
+        return DONE if wait_ms is None else Sleep(wait_ms / 1_000)
 
 
 async def _begin(engine: Engine, handle: str) -> int:

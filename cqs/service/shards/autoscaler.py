@@ -30,7 +30,7 @@ from cqs.service.shards.status import Reports, read_reports
 from cqs.sharding.policy import Sample, decide
 from cqs.sharding.routing import is_routed_by_group
 from cqs.util.failures import isolate
-from cqs.util.loops import DONE, Loop, Pause
+from cqs.util.loops import DONE, Loop, Sleep
 
 PERIOD_S_MIN, PERIOD_S_MAX = 1.0, 5.0
 """The bounds of the period of measurement, which is a twelfth of the time before a scale-out. No report travels faster
@@ -42,7 +42,7 @@ def build_loop(engine: Engine) -> Loop:
     """Returns a loop that reports this node's load and runs the autoscaler. It ends on a strict server."""
     scaler, period_s = Autoscaler(engine), min(max(engine.tuning.scaling.out_ms / 12_000, PERIOD_S_MIN), PERIOD_S_MAX)
 
-    async def step() -> Pause | None:
+    async def step() -> Sleep | None:
         if engine.tuning.is_strict:
             return DONE
         report_load(engine)

@@ -12,7 +12,7 @@ from cqs.service.engine import Engine
 from cqs.service.webhooks import passwords
 from cqs.topic import Subscription, Topic
 from cqs.util.failures import isolate
-from cqs.util.loops import Loop, Pause
+from cqs.util.loops import Loop, Sleep
 
 SOON_S, LATER_S = 15, 600
 """The pause between two checks while work is left, and the pause once none is."""
@@ -35,8 +35,8 @@ class SecretsCheck:
     def build_loop(self) -> Loop:
         """Returns a loop that repeats the check, since an older server may come and go."""
 
-        async def step() -> Pause:
-            return Pause(LATER_S if await self.check() else SOON_S)
+        async def step() -> Sleep:
+            return Sleep(LATER_S if await self.check() else SOON_S)
 
         effect = "Webhook passwords and signing keys may stay unencrypted."
         return Loop("secrets", effect, step, SOON_S, self._engine.clock, first_s=0, event="secrets_not_sealed")

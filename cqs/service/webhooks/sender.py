@@ -46,7 +46,7 @@ from cqs.topic import WEBHOOK_ACCOUNT, Copy, CopyOutcome, Notification, Subscrip
 from cqs.util.aio import cancel_all
 from cqs.util.failures import Work, isolate, report_progress
 from cqs.util.fair_semaphore import FairSemaphore, Permit
-from cqs.util.loops import DONE, STEP_S_MAX, Loop, Pause
+from cqs.util.loops import DONE, STEP_S_MAX, Loop, Sleep
 
 CALLS_MAX = 32
 CALL_BYTES_MIN = 256 << 10
@@ -166,12 +166,12 @@ class Sender:
             on_stop=lambda: cancel_all(self._calls),
         )
 
-    async def _take_turn(self) -> Pause | None:
+    async def _take_turn(self) -> Sleep | None:
         if self._is_stopped:
             await asyncio.gather(*self._calls)
             return DONE
         try:
-            return Pause(await self._start_calls())
+            return Sleep(await self._start_calls())
         except QueueDoesNotExist:
             if self._engine.registry.of_uid(self._queue.uid) is not None:
                 raise

@@ -47,7 +47,7 @@ from cqs.store.postgres.url import Database
 from cqs.util.aio import wait_for_any
 from cqs.util.disclosure import ACTIVE_IS, STANDING_BY, Refusal
 from cqs.util.failures import report_failure
-from cqs.util.loops import DONE, STEP_S_MAX, Loop, Pause
+from cqs.util.loops import DONE, STEP_S_MAX, Loop, Sleep
 
 LEASE_S, MARGIN_S = 4.0, 1.0
 RENEW_S, POLL_S = 1.0, 0.25
@@ -183,7 +183,7 @@ class PostgresElection:
         effect, step_s_max = "This server can't take over.", STEP_S_MAX + self._commit_s_max
         await Loop("election", effect, self._campaign, POLL_S, first_s=0, step_s_max=step_s_max).run()
 
-    async def _campaign(self) -> Pause | None:
+    async def _campaign(self) -> Sleep | None:
         try:
             return DONE if await self.try_win() else None
         except Exception:  # It may have taken a term, and must not keep others from it by taking one again and again.
@@ -196,7 +196,7 @@ class PostgresElection:
         await Loop("term renewal", "This server does not stay active.", step, 0, step_s_max=step_s_max).run()
         _log.warning("no_longer_active", reason=term.reason)
 
-    async def _renew_when_due(self, term: Term, started: datetime | None) -> Pause | None:
+    async def _renew_when_due(self, term: Term, started: datetime | None) -> Sleep | None:
         """An unexpected error ends the term at once. It counts across terms, so that a series of them is reported."""
         try:
             if self._problem:

@@ -24,7 +24,7 @@ from cqs.store.postgres.connection import SCAN_S, Pool, Rows
 from cqs.store.postgres.term import Term
 from cqs.store.recent_sends import RecentSends
 from cqs.util.failures import RETRY_S, Subject, isolate, report_failure, report_progress, report_success
-from cqs.util.loops import DONE, Loop, Pause
+from cqs.util.loops import DONE, Loop, Sleep
 
 STEP_S, PRUNE_S = 1.0, 15.0
 _log = structlog.get_logger("cqs.store")
@@ -57,10 +57,10 @@ class Maintenance:
     def build_loop(self) -> Loop:
         """Returns the loop that repeats `step` until the term is over."""
 
-        async def step() -> Pause | None:
+        async def step() -> Sleep | None:
             if self._term.reason:
                 return DONE
-            return Pause(0) if await self.step() else None
+            return Sleep(0) if await self.step() else None
 
         effect = "Purged messages and other obsolete rows are not removed from the database."
         return Loop("postgres maintenance", effect, step, STEP_S, first_s=0, wake=self._wake)

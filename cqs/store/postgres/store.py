@@ -38,7 +38,7 @@ from cqs.store.postgres.writer import Append, Call, Delete, Job, Leases, QueueLe
 from cqs.store.recent_sends import RecentSends
 from cqs.util.aio import cancel_all, gather_all, wait_for_any
 from cqs.util.failures import isolate
-from cqs.util.loops import DONE, Loop, Pause
+from cqs.util.loops import DONE, Loop, Sleep
 
 READERS = 3
 PAGE = 1_000
@@ -124,7 +124,7 @@ class PostgresStore(PostgresCatalog):
             living = {shard.storage_id for queue in queues for shard in queue.list_shards()}
             self.maintenance.sweep(self._nonempty.keys() - living)
 
-    async def _measure_database(self) -> Pause | None:
+    async def _measure_database(self) -> Sleep | None:
         """Updates `database_bytes`. It only reads, so it goes on when the disk is full. Reconnecting is left to
         `_watch`. A failure is not tried again early, since it costs the connection."""
         if self._term.reason:
@@ -139,7 +139,7 @@ class PostgresStore(PostgresCatalog):
         if not (self._connections[0].is_open and self.pool.is_open):
             self._term.failure = reason
 
-    async def _watch(self) -> Pause | None:
+    async def _watch(self) -> Sleep | None:
         """Tells the term whether the store works, also while no call would show it. One working connection of the pool
         is enough. A lock or a full disk does not count: another server would fare no better, and some calls still
         succeed."""
@@ -164,7 +164,7 @@ class PostgresStore(PostgresCatalog):
         self._term.failure = failure
         return None
 
-    async def _load_claims(self) -> Pause:
+    async def _load_claims(self) -> Sleep:
         """Loads a page of the deduplication claims of earlier terms. There may be a million, and only sends to FIFO
         queues and topics wait for them."""
         if self._term.reason:
@@ -175,7 +175,7 @@ class PostgresStore(PostgresCatalog):
             self._claims.load((storage_id, scope.decode(), dedup_id.decode()), held)
             self._next_claim = held.address + 1
         if len(page) == PAGE * 5:
-            return Pause(0)
+            return Sleep(0)
         self._has_claims.set()
         return DONE
 

@@ -8,7 +8,7 @@ from structlog.testing import capture_logs
 from cqs.errors import CqsError, StoreUnavailable
 from cqs.testing.clock import ManualClock
 from cqs.util.failures import LASTING_S, Failures, isolate, report_failure, report_progress
-from cqs.util.loops import DONE, STEP_S_MAX, Loop, Pause
+from cqs.util.loops import DONE, STEP_S_MAX, Loop, Sleep
 
 
 class Script:
@@ -50,7 +50,7 @@ def script():
 
 
 async def test_a_step_may_choose_its_pause(script):
-    await script.run([None, Pause(0.5), None], 10, first_s=0)
+    await script.run([None, Sleep(0.5), None], 10, first_s=0)
 
     assert script.times == [0, 10, 10.5, 20.5]
 

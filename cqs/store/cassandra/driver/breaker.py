@@ -24,7 +24,7 @@ from contextvars import copy_context
 import structlog
 
 from cqs.errors import CqsError, StoreUnavailable
-from cqs.util.loops import DONE, Loop, Pause
+from cqs.util.loops import DONE, Loop, Sleep
 
 PROBE_S_MAX = 1.0
 PROBE_PAUSE_S = 0.25
@@ -87,7 +87,7 @@ class Breaker:
             self._probing.cancel()
             await asyncio.gather(self._probing, return_exceptions=True)
 
-    async def _step(self) -> Pause | None:
+    async def _step(self) -> Sleep | None:
         if not self._is_open:
             self._probing = None
             return DONE

@@ -32,7 +32,7 @@ from cassandra.policies import DCAwareRoundRobinPolicy, TokenAwarePolicy
 from cassandra.protocol import OptionsMessage
 
 from cqs.store.cassandra.driver.reactor import LoopConnection, send_over, settle
-from cqs.util.loops import DONE, Loop, Pause
+from cqs.util.loops import DONE, Loop, Sleep
 
 PING_S = 0.1
 ANSWER_S = 0.3
@@ -121,7 +121,7 @@ class FailureDetector:
             self._watching.cancel()
             await asyncio.gather(self._watching, return_exceptions=True)
 
-    async def _step(self) -> Pause | None:
+    async def _step(self) -> Sleep | None:
         if not self._waiting():
             self._watching = None
             return DONE
