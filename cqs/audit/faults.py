@@ -8,6 +8,20 @@ of the lease, and the delivery only has to follow its start:
                                from_ms           until_ms
     the lost lease    ├─ WRITE_MS ─┼─────────────────┤
     the delivery                   ├──────────────────────────────►
+
+A fault explains deliveries only on the queues that it concerned. A delivery may ignore these events:
+
+    a cache is lost, unreachable or    a standard queue's leases from WRITE_MS before the fault until its end, and its
+    moved; a restart; a takeover       receives during an earlier outage of the store or pause of a node; with
+                                       `leases = false`, any earlier receive
+    a server is killed                 a standard queue's receives of the last WRITE_MS
+    the store fails during a change    the queue's earlier leases, since the change may have taken effect
+    of visibility
+    the clock jumps                    all earlier leases, and deletes in the time that the clock repeats
+    a queue is used away from its      as for a lost cache, and a standard queue's deletes of the last REPLICATION_MS;
+    home, or its home moves            if the data centres had no contact, all leases and deletes of that time
+
+A race with a purge and a missed repair of Cassandra are not recorded, so they explain nothing.
 """
 
 from __future__ import annotations
