@@ -30,16 +30,8 @@ they print JSON.
 | an existing queue's name | its URL or ARN |
 | seconds, also in an attribute | a unit: `90s`, `5m`, `2h`, `4d` |
 | an attribute's value | `file://PATH`: that file's text |
-| a file, a body, ids, handles, or a queue attribute's value | `-`: standard input |
-
-Commands and the server read at most 64 MiB of a file or of standard input, and 8 MiB for a body. For `cqs import` and
-`cqs send --lines`, these limits apply to each line. Standard input may hold a million ids or handles."""
+| a file, a body, ids, handles, or a queue attribute's value | `-`: standard input |"""
 _TAIL = """\
-## Migrating from another server
-
-If [`cqs migrate`](../guides/moving-in.md#bring-existing-queues-along) fails or is killed, run it again. Nothing is
-lost, and only the batches that were under way may arrive twice.
-
 ## Exit codes
 
 | code | meaning |

@@ -22,6 +22,7 @@ ATTRIBUTE_HELP = "For example VisibilityTimeout=5m, Policy=file://policy.json, o
 MESSAGE_BYTES_MAX = 8 << 20
 """The most that is read for one message. It leaves room for the largest in JSON's escapes, which take six bytes."""
 WORDS_MAX = 1_000_000
+"""The most ids or handles that standard input may hold."""
 _FILE = "file://"
 _DURATION = values.duration(0, sys.maxsize)
 _IN_SECONDS = [name for name, one in ATTRIBUTES.items() if one.kind.unit == SECONDS]

@@ -81,12 +81,9 @@ def _list_keys(keys: Mapping[str, Key]) -> str:
 
 
 def _describe(setting: Setting) -> str:
-    """Returns the help with the range or the choices. Only those common settings that have no default get a format."""
+    """Returns the help with the range or the choices. Any other format is left to the error for a wrong value."""
     kind = setting.kind
-    if (kind.brief is None or kind.is_list) and (setting.default or setting.name not in COMMON):
-        return setting.help
-    allowed = kind.expects if kind.brief is None else kind.brief
-    return f"{setting.help} ({allowed})" if allowed else setting.help
+    return f"{setting.help} ({kind.brief})" if kind.brief and not kind.is_list else setting.help
 
 
 def _code(text: str) -> str:
@@ -100,17 +97,15 @@ _HEAD = """\
 
 You can give a setting such as `data_dir` as the flag `--data-dir`, as the variable `CQS_DATA_DIR`, or as a key in the
 TOML file named by `--config` or `CQS_CONFIG`. A flag overrides a variable, and a variable overrides the file.
-`cqs config` shows each value and its origin. An invalid name or value stops the start, and the error says what is
-expected. `--config` also reads the files of [ElasticMQ and goaws](#files-of-other-servers), and
-[CloudFormation templates](../guides/templates.md).
+`cqs config` shows each value and its origin. `--config` also reads the files of
+[ElasticMQ and goaws](#files-of-other-servers), and [CloudFormation templates](../guides/templates.md).
 
 - To turn a boolean setting off, put `no-` before its flag's name, as in `--no-console`.
 - Sizes take `kB`, `MB`, `GB` (powers of 1,000) or `KiB`, `MiB`, `GiB`; times take `ms`, `s`, `m` or `h`.
 - Lists are separated by commas, or are TOML arrays.
 - The secrets `master_key`, `metrics_token`, `postgres`, `postgres_password_command`, `redis`, `redis_password`,
   `redis_sentinel_password` and `cassandra_password` can be read from a file: append `_file` to the name.
-- Quotes and white space around the value of a variable or flag are removed. They are kept, with a warning, in a
-  password, and in a path if data already exists under that exact name.
+- Quotes and white space around the value of a variable or flag are removed. A password keeps them.
 """
 
 _QUEUES = """
@@ -137,9 +132,8 @@ The server creates these queues at startup, or applies the given attributes and 
 from the file does not delete it. A FIFO queue that you declare in the setting `queues` instead has no content-based
 deduplication.
 
-An entry that can't be applied stops the start, unless another account could be the cause: the queue or topic is not of
-the server's own account, or another account has subscribed to the topic. Then the entry is left out, and the server is
-degraded until its next start.
+An entry that can't be applied stops the start. If another account could be the cause, the entry is left out instead,
+and the server is degraded until its next start.
 """
 
 _TOPICS = """
@@ -165,9 +159,8 @@ delivery_policy = { healthyRetryPolicy = { numRetries = 10 } }
 As with queues, whatever you remove from the file stays as it was. With `auth = "enforced"`, a subscribed queue needs a
 `Policy` that lets the topic send.
 
-A declared [webhook](../guides/webhooks.md) is confirmed at once, without a request to its receiver. If `webhook_hosts`
-does not allow its host, the server does not start, unless the subscription is `optional`. A new password in its URL
-replaces the old one.
+A declared [webhook](../guides/webhooks.md) is confirmed at once, without a request to its receiver. A new password
+in its URL replaces the old one.
 
 A topic takes `name`, `account`, `attributes` and `tags`, like a queue. A subscription takes these keys:
 """
@@ -188,13 +181,9 @@ The address to listen on always comes from CQS's own setting `host`.
 
 Either file implies `purge_wait = false` and `lenient_attributes = true`.
 
-A queue that the file mentions only as a subscriber or a dead-letter queue is created too. ElasticMQ's HOCON file may
-include other files and substitute variables, but URLs are never fetched. If a goaws file has several environments, CQS
-reads `Local`.
+ElasticMQ's HOCON file may include other files and substitute variables, but URLs are never fetched. If a goaws file has
+several environments, CQS reads `Local`. A queue that is only named as a subscriber is created too.
 
 In `open` mode, programs may keep the names that such a file implies, such as `arn:aws:sns::queue:events` or
 `http://localhost:4100/dev/orders`. Answers always have ordinary ARNs and URLs.
-
-As on SQS, a queue and its dead-letter queue must both be FIFO or both be standard. If the file pairs `jobs.fifo` with
-`dead`, the dead letters go to `dead.fifo`.
 """

@@ -10,7 +10,8 @@ Queues are counted SURVEYED_MAX at a time, with one cache call each time. A pass
 work never waits for more than one such call. With more queues than QUEUES_MAX, or than can be counted in PASS_S_MAX,
 each pass continues where the last one ended, and the totals lag accordingly. In a large cluster that also
 holds for all nodes but the one that reports depths: they spread a round over several passes, so that together they
-count no more than a few nodes would (`cqs.cluster.roster`).
+count no more than a few nodes would (`cqs.cluster.roster`). At 70 nodes and 1,000 queues, their totals are up to 85
+seconds old.
 
 Each round also counts IDLE_MAX of all queues in turn, for backlogs that this node does not know of
 (`cqs.coherence.activity`). With peers, the first round counts all queues, and so does every round while older nodes may

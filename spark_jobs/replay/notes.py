@@ -1,5 +1,10 @@
 """Names the ways in which a replay may have to depart from the recorded traffic. A Spark task records each departure as
-a note among its calls, and the report counts the notes."""
+a note among its calls, and the report counts the notes.
+
+These departures get no note. A receive that got messages from a FIFO queue or a pool is willing to wait at least a
+second. Retention is at least a minute, and a subscribed queue's size limit is at least 8 KiB above its largest message.
+A body has at least about 100 bytes, and so do a message's attributes.
+"""
 
 from __future__ import annotations
 

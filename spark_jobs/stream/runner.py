@@ -2,6 +2,9 @@
 
 An idle server's files say only that it is alive. Their summaries advance the time that the verdict covers without a
 batch, and they are read again with the next batch.
+
+This is not Structured Streaming, whose file source remembers every file for ever, and whose watermark drops the late
+events that must correct a window.
 """
 
 from __future__ import annotations

@@ -27,6 +27,8 @@ from cqs.topic import Topic
 
 _LOCAL = "SELECT data_center, release_version, toTimestamp(now()) FROM system.local"
 TOMBSTONES_SETTING = "compaction_tombstone_warning_threshold"
+"""With its default, Cassandra 4.1 warns from about 17,000 FIFO sends between compactions, 25,000 receives a minute, or
+10 million deletes within gc_grace, on one queue."""
 _SETTINGS = (
     "SELECT name, value FROM system_views.settings "
     f"WHERE name IN ('commitlog_sync', 'paxos_variant', '{TOMBSTONES_SETTING}')"
