@@ -84,16 +84,11 @@ soak: $(VENV)/.spark ## 45 minutes of mixed load and faults on a cluster, audite
 bench: $(VENV)/.bench ## measure against ElasticMQ (needs java, mvn and go)
 	$(PY) -m benchmarks
 
-bench-page: $(VENV)/.bench $(VENV)/.spark $(VENV)/.cluster ## measure docs/design/benchmarks.md (needs java, mvn, go, redis-server, haproxy, postgresql, rabbitmq-server)
-	$(PY) -m benchmarks.replicated --servers pair sqlite pgmq rabbitmq rabbitmq-prefetch
-	$(PY) -m benchmarks.pools.jobs --jobs 3000
-	rm -rf build/endurance
-	for name in cluster_cost lone_send paper endurance scaling hint pools.pickup shards.ramp zero_hop journal replay_cost; do $(PY) -m benchmarks.$$name || exit; done
-	$(PY) -m benchmarks.topics --servers cqs,cqs-redis-cassandra --rounds 0
-	$(PY) -m benchmarks.plan
+bench-page: $(VENV)/.bench $(VENV)/.spark $(VENV)/.cluster ## measure docs/design/benchmarks.md (needs java, mvn, go, redis-server, haproxy, postgresql, rabbitmq-server; BENCH="--help")
+	$(PY) -m benchmarks.plan $(BENCH)
 
 bench-spark: $(VENV)/.bench $(VENV)/.spark ## measure the cost of the journal; audit 1, 10 and 50 million synthetic events (needs go and java)
-	$(PY) -m benchmarks.journal
+	$(PY) -m benchmarks.journal --output build/journal-sqlite.json
 	$(PY) -m benchmarks.spark
 	$(PY) -m benchmarks.spark --order --millions 10
 

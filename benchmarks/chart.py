@@ -16,8 +16,9 @@ _WIDTH, _MARGIN, _LINE = 720, 16, 19
 _BAR_LEFT, _BAR_WIDTH = 240, 460
 _LEFT, _PANEL, _TITLE = 56, 150, 34
 _INK, _COLOURS = "#1f2328", ("#1f6feb", "#d1242f")
-_NAMES = {
+NAMES = {
     "cqs": "CQS, on disk",
+    "cqs-memory": "CQS, in memory",
     "elasticmq": "ElasticMQ, in memory",
     "elasticmq-h2": "ElasticMQ, on disk",
     "goaws": "goaws, in memory",
@@ -71,9 +72,9 @@ def _draw_group(group: Sequence[Cell], y: int) -> Iterator[str]:
     for cell in group:
         y += _LINE
         figure = cell.figure(metric)
-        colour = "#4493f8" if cell.server == "cqs" else "#c4ccd4"
+        colour = "#4493f8" if cell.server.startswith("cqs") else "#c4ccd4"
         left, right = (_BAR_LEFT + value * scale for value in (figure.lowest, figure.highest))
-        yield _write(_MARGIN, y, _NAMES.get(cell.server, cell.server))
+        yield _write(_MARGIN, y, NAMES.get(cell.server, cell.server))
         yield _write(_BAR_LEFT - 8, y, format_number(figure.median), "end")
         yield f'<rect x="{_BAR_LEFT}" y="{y - 12}" width="{figure.median * scale:.1f}" height="15" fill="{colour}"/>'
         yield f'<path d="M{left:.1f} {y - 4.5}H{right:.1f}" stroke="{_INK}"/>'

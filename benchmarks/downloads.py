@@ -20,8 +20,8 @@ CACHE = ROOT / "build" / "peers"
 ELASTICMQ_VERSION = "1.7.1"
 GOAWS_VERSION = "0.4.5"
 MOTO_VERSION = "5.2.5"
-PGMQ_PACKAGE_VERSION = "1.1.4"
-"""It has the SQL of pgmq 1.13.0."""
+PGMQ_PACKAGE_VERSION, PGMQ_VERSION = "1.1.4", "1.13.0"
+"""The Python package has the SQL of that pgmq."""
 
 _POM = """<project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>

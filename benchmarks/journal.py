@@ -16,7 +16,7 @@ per call of the server and all its processes, and full relative to off: the geom
 and two standard errors of it.
 
 Finally the journal is read: it must have exactly as many sends and receives as the load generator got responses for,
-and no `dropped_events`. Raw results are written to `benchmarks/results/journal-STORE.json`.
+and no `dropped_events`.
 """
 
 from __future__ import annotations
@@ -60,6 +60,7 @@ def arguments(given: Sequence[str] | None = None) -> argparse.Namespace:
     parser.add_argument("--seconds", type=float, default=0.2, help="length of a window")
     parser.add_argument("--store", choices=("sqlite", "memory", "cassandra"), default="sqlite")
     parser.add_argument("--shapes", default=",".join(SHAPES), help=f"some of {', '.join(SHAPES)} (default: all)")
+    parser.add_argument("--output", type=Path, help="default: benchmarks/results/journal-STORE.json")
     return parser.parse_args(given)
 
 
@@ -162,7 +163,8 @@ def main(given: Sequence[str] | None = None) -> None:
     downloads.CACHE.mkdir(parents=True, exist_ok=True)
     with Ring() if options.store == "cassandra" else nullcontext() as ring:
         samples = [sample for start in range(options.starts) for sample in measure(options, ring, start)]
-    (results.FOLDER / f"journal-{options.store}.json").write_text(json.dumps(run | {"rounds": figures_of(samples)}))
+    output = options.output or results.FOLDER / f"journal-{options.store}.json"
+    output.write_text(json.dumps(run | {"rounds": figures_of(samples)}))
     print("\n".join(["all pairs:", *table(samples)]))
 
 

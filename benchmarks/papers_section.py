@@ -1,108 +1,125 @@
-"""Words the stored results that answer the five papers, for the tables of `benchmarks.page`."""
+"""Words the stored results that answer the five papers, and the journal's cost, for `benchmarks.page`."""
 
 from __future__ import annotations
 
 import json
+from collections.abc import Callable
+from pathlib import Path
 from statistics import geometric_mean
 
-import msgspec
-
-from benchmarks import results, table
-from benchmarks.hint_points import Sweep, cells
+from benchmarks import table
+from benchmarks.markdown import cite, format_rows
 from benchmarks.table import Row
 from spark_jobs.workload import CQS_PAPER
 
-HINT_RECEIVERS = 16
+_ACTIONS = ("send", "receive", "delete")
+_ONE_NODE: Row = {"Cassandra nodes": 1}
 
 
-def list_headlines() -> list[Row]:
-    """Returns each paper's claims beside our figures, and the modules that measure them."""
-    one, three = (_select("paper", {"Cassandra nodes": size}) for size in (1, 3))
-    (endured,) = _select("endurance")
-    (scaled,) = _select("scaling", {"load": "32 queues", "nodes": 4})
-    uniform, skewed, _ = (
-        f"{row['item p50 ms']} and {row['item p99.9 ms']:.0f} ms" for row in _select("pools.pickup", {"queue": "pool"})
+def _word_peak(rows: list[Row]) -> str:
+    peak = max(float(str(row["sent/s"]).split()[0].replace(",", "")) for row in _select(rows, _ONE_NODE))
+    return f"{peak:,.0f} with one Cassandra node"
+
+
+def _word_latency(rows: list[Row]) -> str:
+    lightest = _select(rows, _ONE_NODE)[0]
+    return f"{_join_actions(lightest)} ms at {str(lightest['sent/s']).split()[0]} messages/s"
+
+
+def _word_losses(rows: list[Row]) -> str:
+    (row,) = rows
+    return f"{row['lost']:,} lost and {row['duplicates']:,} duplicated of {row['acknowledged']:,}"
+
+
+def _word_scaling(rows: list[Row]) -> str:
+    (row,) = _select(rows, {"load": "32 queues", "nodes": 4})
+    share = 100 * float(row["node cores"])
+    return f"four API nodes, each with {share:.0f} % of a core, carry {row['÷ 1 node']:.1f} times one's load"
+
+
+def _word_pickup(rows: list[Row]) -> str:
+    (row,) = _select(rows, {"load": "Pareto", "queue": "pool"})
+    return (
+        f"{row['item p50 ms']:,.0f} ms and {float(row['item p99.9 ms']) / 1_000:.1f} s on one server, with "
+        f"{row['workers']} workers, up to {row['most in a zone']:,} items in a tenant's backlog, and "
+        f"{row['most waiting']:,} in all"
     )
-    scaling, fixed = _select("shards.ramp")
-    embedded, cluster = (
-        round(int(_select("topics", {"server": name, "delivery": "raw"})[0]["deliveries/min"]), -4)
-        for name in ("cqs", "cqs-redis-cassandra")
-    )
-    pushes = [f"{row['push p50 ms']:.1f}" for row in _select("zero_hop", {"route": "zero hop", "threads": 1})]
+
+
+def _word_ramp(rows: list[Row]) -> str:
+    (scaled,), (fixed,) = (_select(rows, {"autoscaling": state}) for state in ("on", "off"))
     low, high = "ms, load under 25 %", "ms, load over 90 %"
-    rows = [
-        ("CQS", f"{max(row.sent_per_s for row in CQS_PAPER.values())} messages/s",
-         f"{_find_peak(one)} with one Cassandra node, {_find_peak(three)} with three", "paper"),
-        ("CQS", "a goal of 10 ms for a send/receive/delete",
-         f"at 100 messages/s, {_join_actions(one[0])} ms with one node, {_join_actions(three[0])} with three", "paper"),
-        ("CQS", "loses one message in two million, duplicates two",
-         f"{endured['lost']} lost and {endured['duplicates']:,} duplicated of {endured['acknowledged']:,}",
-         "endurance"),
-        ("BDQS", "linear scaling to 70 nodes",
-         f"four API nodes, each with {100 * float(scaled['node cores']):.0f} % of a core, "
-         f"carry {scaled['÷ 1 node']:.1f} times one's load", "scaling"),
-        ("BDQS", "better order costs duplicates", "it costs throughput; see below", "hint"),
-        ("QuiCK", "picks up skewed work in 193 ms (median) and 8.2 s (p99.9)",
-         f"{skewed}; uniform work in {uniform}; on one server, at a rate too low for a backlog",
-         "pools.pickup"),
-        ("EQS", "flat latency under a rising load",
-         f"on throttled Redis servers, from {scaling[low]} to {scaling[high]} ms; "
-         f"to {float(fixed[high]) / 1_000:.1f} s without autoscaling", "shards.ramp"),
-        ("EQS", "over a million deliveries a minute, without a disk",
-         f"{embedded:,} raw ones on one server, {cluster:,} on the cluster", "topics"),
-        ("ZDMQ", "2 to 4 ms", f"a lone send of 1 kB, 64 kB and 1 MB takes {'/'.join(pushes)} ms", "zero_hop"),
-    ]  # fmt: skip
-    return [{"paper": paper, "claim": claim, "ours": ours, "module": f"`{name}`"} for paper, claim, ours, name in rows]
-
-
-def list_cqs_rows() -> list[Row]:
-    """Returns the table of the CQS paper for one Cassandra node, with the latency of each action."""
-    shown = ("goal a queue", "sent/s", "empty %", "calls/s a node", "avg ms", "median ms", "p90 ms", "p95 ms", "max ms")
-    return [
-        {**{title: row[title] for title in shown}, "by action": _join_actions(row)}
-        for row in _select("paper", {"Cassandra nodes": 1})
-    ]
-
-
-def list_hint_rows() -> list[Row]:
-    """Returns order, duplicates and throughput for each consistency hint."""
-    sweep = msgspec.json.decode((results.FOLDER / "hint.json").read_bytes(), type=Sweep)
-    return [
-        {
-            "hint": one.hint,
-            "displacement": round(one.displacement, 1),
-            "duplicates %": f"{one.duplicates_percent:g}",
-            "messages/s": round(one.messages_per_s),
-        }
-        for one in cells(sweep.points)
-        if one.receivers == HINT_RECEIVERS
-    ]
-
-
-def list_costs() -> list[Row]:
-    """Returns what the journal, the audit and the replay cost."""
-    rounds = json.loads((results.FOLDER / "journal-sqlite.json").read_text())["rounds"]
-    singles, batches = (
-        100
-        * (geometric_mean(full / off for off, full in zip(cpu["off"], cpu["full"], strict=True) if off and full) - 1)
-        for cpu in (rounds[f"{shape}, CPU us/call"] for shape in ("singles", "batches"))
+    return (
+        f"on throttled Redis servers, from {scaled[low]:,} to {scaled[high]:,} ms; "
+        f"to {fixed[high]:,.0f} ms without autoscaling"
     )
-    (audit,), (replay,) = _select("endurance"), _select("replay_cost", {"checkout": "own"})
-    rows = [
-        ("journal", f"{singles:.0f} % more CPU in a server on SQLite; {batches:.0f} % with batches of ten", "journal"),
-        ("audit", f"{audit['audit s']} s for {audit['events']:,} events", "endurance"),
-        ("replay", f"{replay['CPU µs/call']} µs of CPU for each call", "replay_cost"),
+
+
+def _word_deliveries(rows: list[Row]) -> str:
+    (row,) = _select(rows, {"server": "cqs", "delivery": "raw"})
+    return f"{round(int(row['deliveries/min']), -4):,} raw ones on one server, with a disk"
+
+
+def _word_pushes(rows: list[Row]) -> str:
+    lone = _select(rows, {"route": "zero hop", "threads": 1})
+    sizes = "/".join(f"{int(row['bytes']) // 1_000:,}" for row in lone)
+    times = "/".join(f"{row['push p50 ms']:.1f}" for row in lone)
+    return f"a lone send of {sizes} kB to a cluster takes {times} ms"
+
+
+_CLAIMS: list[tuple[str, str, str, Callable[[list[Row]], str]]] = [
+    ("CQS", f"{max(row.sent_per_s for row in CQS_PAPER.values())} messages/s", "paper", _word_peak),
+    ("CQS", "a goal of 10 ms for a send/receive/delete", "paper", _word_latency),
+    ("CQS", "loses one message in two million, duplicates two", "endurance", _word_losses),
+    ("BDQS", "linear scaling to 70 nodes", "scaling", _word_scaling),
+    (
+        *("QuiCK", "128 workers pick up skewed work in 193 ms (median) and 8.2 s (p99.9), from backlogs of up to 60"),
+        *("pools-pickup", _word_pickup),
+    ),
+    ("EQS", "flat latency under a rising load", "shards-ramp", _word_ramp),
+    ("EQS", "over a million deliveries a minute, without a disk", "topics", _word_deliveries),
+    ("ZDMQ", "2 to 4 ms", "zero-hop", _word_pushes),
+]
+"""The paper, its claim, the run that answers it, and the function that words that run's rows."""
+
+
+def render_claims(folder: Path) -> str:
+    """Returns the table of the papers' claims beside our figures."""
+    paths = {name: path for _, _, name, _ in _CLAIMS if (path := table.locate(name, folder)).exists()}
+    rows: list[Row] = [
+        {
+            "paper": paper,
+            "claim": claim,
+            "ours": word(table.load(name, folder).rows) if name in paths else "not measured",
+            "run": f"`{name}`",
+        }
+        for paper, claim, name, word in _CLAIMS
     ]
-    return [{"part": part, "cost": cost, "module": f"`{name}`"} for part, cost, name in rows]
+    return f"{format_rows(rows, '---')}\n\n{cite(paths.values())}"
 
 
-def _select(name: str, wanted: Row | None = None) -> list[Row]:
-    return [row for row in table.load(name).rows if (wanted or {}).items() <= row.items()]
+def render_cqs_table(folder: Path) -> str:
+    """Returns the table of the CQS paper for one Cassandra node."""
+    shown = ("goal a queue", "sent/s", "empty %", "avg ms", "median ms", "p95 ms", "max ms")
+    rows = [{title: row[title] for title in shown} for row in _select(table.load("paper", folder).rows, _ONE_NODE)]
+    return f"{format_rows(rows)}\n\n{cite([table.locate('paper', folder)])}"
 
 
-def _find_peak(rows: list[Row]) -> int:
-    return max(round(float(str(row["sent/s"]).split()[0].replace(",", ""))) for row in rows)
+def render_journal(folder: Path) -> str:
+    """Returns the table of the CPU that the journal adds to a call."""
+    path = table.locate("journal-sqlite", folder)
+    rounds = json.loads(path.read_text())["rounds"]
+    rows: list[Row] = []
+    for shape, title in (("singles", "single messages"), ("batches", "batches of ten")):
+        cpu = rounds[f"{shape}, CPU us/call"]
+        ratio = geometric_mean(full / off for off, full in zip(cpu["off"], cpu["full"], strict=True) if off and full)
+        rows.append({"load": title, "CPU": f"{100 * (ratio - 1):+.0f} %"})
+    return f"{format_rows(rows)}\n\n{cite([path])}"
+
+
+def _select(rows: list[Row], wanted: Row) -> list[Row]:
+    return [row for row in rows if wanted.items() <= row.items()]
 
 
 def _join_actions(row: Row) -> str:
-    return "/".join(f"{float(row[f'{action}, median ms']):.0f}" for action in ("send", "receive", "delete"))
+    return "/".join(f"{float(str(row[f'{action}, median ms']).replace(',', '')):.0f}" for action in _ACTIONS)

@@ -1,7 +1,10 @@
-"""Named runs of servers: `python -m benchmarks.plan [--only NAME …]`. docs/design/benchmarks.md shows `core`.
+"""Named runs: `python -m benchmarks.plan [--only NAME …]`. By default, those that docs/design/benchmarks.md shows.
 
-Each run is one command with one file of raw results, in which its servers took turns; `all` has all of them. The other
-runs are separate because not every server supports everything (moto would take hours, goaws has no FIFO), and because
+A run that fails leaves its stored results as they were, and the next one starts. At the end, every page with figures is
+written anew. `benchmarks.endurance` takes hours, and is run separately.
+
+Each run is one command with one file of raw results. `all` has all servers take turns. The other runs of servers are
+separate because not every server supports everything (moto would take hours, goaws has no FIFO), and because
 on two cores a Cassandra node, two JVMs and a Redis would affect each other's figures. Only CQS is measured with 100,000
 queues or a million messages, because they are created and deleted in each round.
 """
@@ -10,21 +13,35 @@ from __future__ import annotations
 
 import argparse
 import os
+import shutil
 import subprocess
 import sys
 import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from benchmarks import page, results
+from benchmarks import downloads, page, results
 from benchmarks.fleet import say
+from benchmarks.running import stop, stop_on_signals
 
 _SLOW_TO_FILL = ("--servers", "cqs", "--window", "2.5", "--repetitions", "3")
 PLAN: dict[str, tuple[str, ...]] = {
     "core": (
-        *("benchmarks", "--only", "mixed-1x1", "mixed-16x1", "mixed-64x1", "mixed-64x10", "body-65536", "queues-1000"),
-        *("body-1048576", "long-polls", "fifo-queues", "rate-500", "--window", "2", "--jvm-warm", "420"),
+        *("benchmarks", "--only", "busy-queues", "long-polls", "fifo-queues", "mixed-64x10", "one-sender", "rate-500"),
+        *("--servers", "cqs-memory,cqs,elasticmq", "--window", "2", "--jvm-warm", "420"),
     ),
+    "replicated": ("benchmarks.replicated", "--servers", "pair", "sqlite", "pgmq", "rabbitmq", "rabbitmq-prefetch"),
+    "cluster-cost": ("benchmarks.cluster_cost", "--seconds", "4"),
+    "paper": ("benchmarks.paper", "--rings", "1"),
+    "scaling": ("benchmarks.scaling", "--loads", "32 queues"),
+    "pools-pickup": (
+        *("benchmarks.pools.pickup", "--loads", "Pareto"),
+        *("--workers", "16", "--rate", "128", "--zones", "7680", "--seconds", "20"),
+    ),
+    "shards-ramp": ("benchmarks.shards.ramp",),
+    "topics": ("benchmarks.topics", "--servers", "cqs", "--rounds", "0"),
+    "zero-hop": ("benchmarks.zero_hop", "--threads", "1"),
+    "journal-sqlite": ("benchmarks.journal", "--starts", "2", "--rounds", "20"),
     "tens": ("benchmarks", "--only", "mixed-64x10", "mixed-16x10", "--window", "1.5", "--repetitions", "10"),
     "matrix": (
         *("benchmarks", "--only", "mixed-16x1", "mixed-16x1-after-100000", "mixed-16x10-after-100000"),
@@ -49,31 +66,78 @@ PLAN: dict[str, tuple[str, ...]] = {
     "memory-million": ("benchmarks.memory", "--messages", "1000000", "--servers", "cqs", "--repetitions", "1"),
 }
 """Module and arguments by file name."""
-_ON_PAGE = ("core",)
+ON_PAGE = tuple(name for name in PLAN if name in results.PUBLISHED)
+TRIALS = {
+    "core": ("--repetitions", "1", "--window", "0.5", "--jvm-warm", "3"),
+    "replicated": ("--rounds", "1", "--seconds", "1"),
+    "cluster-cost": ("--rounds", "1", "--seconds", "2", "--warm-up", "8"),
+    "paper": ("--messages", "100", "--warm-up", "3"),
+    "scaling": ("--rounds", "1", "--seconds", "4"),
+    "pools-pickup": ("--seconds", "3"),
+    "shards-ramp": ("--step", "0.5"),
+    "topics": ("--seconds", "1", "--warm-up", "0.5"),
+    "zero-hop": ("--seconds", "0.3"),
+    "journal-sqlite": ("--starts", "1", "--rounds", "2"),
+}
+"""Further arguments that make a run of the page too short to measure, but show whether it works."""
+LIMIT_S = 1_500
+"""A run of the page that takes longer hangs."""
+_UNFINISHED = downloads.ROOT / "build" / "benchmarks"
 
 
-def list_results() -> list[Path]:
-    """Returns the stored results that the page compares with other servers."""
-    return [path for name in _ON_PAGE if (path := results.FOLDER / f"{name}.json").exists()]
+def measure(words: Sequence[str], output: Path, limit_s: float | None) -> bool:
+    """Runs a module with its arguments. Returns whether it has written its whole results."""
+    output.unlink(missing_ok=True)
+    process = subprocess.Popen([sys.executable, "-m", *words, "--output", os.path.relpath(output)])
+    try:
+        if process.wait(limit_s) or not output.exists():
+            return False
+    except subprocess.TimeoutExpired:
+        say(f"stopping {words[0]} after {limit_s} s")
+        return False
+    finally:
+        stop(process)
+    if words[0] != "benchmarks":
+        return True
+    (run,) = results.load([output])  # It goes on without a server that does not start.
+    return run.servers.keys() == {sample.server for sample in run.samples}
+
+
+def run_all(names: Sequence[str], folder: Path, unfinished: Path, *, is_trial: bool = False) -> list[str]:
+    """Moves the results of each run that succeeds from `unfinished` to `folder`. Returns the names of the others."""
+    unfinished.mkdir(parents=True, exist_ok=True)
+    failed = []
+    for name in names:
+        start_s, output = time.monotonic(), unfinished / f"{name}.json"
+        words = [*PLAN[name], *(TRIALS[name] if is_trial else ())]
+        if measure(words, output, LIMIT_S if name in ON_PAGE else None):
+            shutil.move(output, folder / output.name)
+        else:
+            failed.append(name)
+        say(f"{name}: {'FAILED' if name in failed else 'done'} after {time.monotonic() - start_s:.0f} s")
+    return failed
 
 
 def main(given: Sequence[str] | None = None) -> int:
-    """Runs them one after the other and writes the page. Returns 1 if one failed; its results so far are kept."""
+    """Returns 1 if a run failed."""
     parser = argparse.ArgumentParser(prog="python -m benchmarks.plan", description=__doc__.partition("\n")[0])
     runs = f"some of {', '.join(PLAN)} (default: those that the page shows)"
-    parser.add_argument("--only", nargs="+", choices=PLAN, default=_ON_PAGE, metavar="NAME", help=runs)
-    failed = []
-    for name in parser.parse_args(given).only:
-        module, *arguments = PLAN[name]
-        start = time.monotonic()
-        output = os.path.relpath(results.FOLDER / f"{name}.json")
-        command = [sys.executable, "-m", module, *arguments, "--output", output]
-        if subprocess.run(command, check=False).returncode:
-            failed.append(name)
-        say(f"{name}: {time.monotonic() - start:.0f} s")
-    page.write(list_results())
-    if failed:
-        say(f"failed: {', '.join(failed)}")
+    parser.add_argument("--only", nargs="+", choices=PLAN, default=ON_PAGE, metavar="NAME", help=runs)
+    parser.add_argument("--trial", type=Path, metavar="FOLDER", help="only try the runs, and write their page there")
+    options = parser.parse_args(given)
+    if options.trial and not set(options.only) <= TRIALS.keys():
+        parser.error(f"--trial is for {', '.join(TRIALS)}")
+    stop_on_signals()
+    folder = options.trial or results.FOLDER
+    unfinished = folder / "unfinished" if options.trial else _UNFINISHED
+    if options.trial:
+        folder.mkdir(parents=True, exist_ok=True)
+        for stored in results.FOLDER.glob("*.json"):
+            if not (folder / stored.name).exists():
+                shutil.copy(stored, folder)
+    if failed := run_all(options.only, folder, unfinished, is_trial=bool(options.trial)):
+        say(f"These failed, with any partial results in {unfinished}. Repeat them with --only {' '.join(failed)}")
+    page.write(page=folder / page.PAGE.name if options.trial else page.PAGE, folder=folder)
     return 1 if failed else 0
 
 

@@ -1,4 +1,4 @@
-"""Writes docs/design/benchmarks.md from raw results, or prints all their figures as a table."""
+"""Writes docs/design/benchmarks.md and the figures on other pages from raw results, or prints them as a table."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import argparse
 from collections.abc import Sequence
 from pathlib import Path
 
-from benchmarks import page, plan, results
+from benchmarks import page, results
 from benchmarks.figures import (
     CPU,
     DEFAULT_AGAINST,
@@ -119,7 +119,7 @@ def main(given: Sequence[str] | None = None) -> None:
     if options.is_printing:
         print_table(results.load(options.files or results.of_servers()), options.against)
         return
-    page.write(options.files or plan.list_results(), options.page, options.against)
+    page.write(options.files, options.page, options.against)
     print(options.page)
 
 

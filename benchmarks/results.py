@@ -14,6 +14,14 @@ import msgspec
 import cqs
 
 FOLDER = Path(__file__).parent / "results"
+PUBLISHED = (
+    *("core", "replicated", "cluster-cost", "paper", "scaling", "pools-pickup", "shards-ramp", "topics", "zero-hop"),
+    *("journal-sqlite", "endurance"),
+)
+"""The results that the manual shows, by their file's name."""
+DIRTY = "-dirty"
+"""Follows a commit if the measured code differed from it."""
+_CODE = ("cqs", "admin", "spark_jobs", "deploy", "benchmarks", ":!benchmarks/results", ":!*.md")
 
 
 class Latency(msgspec.Struct, frozen=True):
@@ -135,15 +143,24 @@ def machine() -> dict[str, str]:
         "system": platform.platform(),
         "python": platform.python_version(),
         "version": cqs.__version__,
-        "commit": _commit(),
+        "commit": describe_commit(FOLDER.parents[1]),
     }
 
 
-def _commit() -> str:
-    """Returns the commit of this tree; "" if it is not a Git tree."""
-    asked = ["git", "rev-parse", "--short", "HEAD"]
-    told = subprocess.run(asked, cwd=FOLDER, capture_output=True, text=True, check=False).stdout.strip()
-    return f"commit {told}" if told else ""
+def describe_commit(root: Path) -> str:
+    """Returns the commit of that tree; "" if it is not a Git tree. Changed results and pages do not make it dirty."""
+
+    def ask(*words: str) -> str:
+        return subprocess.run(["git", *words], cwd=root, capture_output=True, text=True, check=False).stdout.strip()
+
+    commit = ask("rev-parse", "--short", "HEAD")
+    is_dirty = bool(ask("status", "--porcelain", "--untracked-files=no", "--", *_CODE))
+    return f"commit {commit}{DIRTY if is_dirty else ''}" if commit else ""
+
+
+def read_machine(path: Path) -> dict[str, str]:
+    """Returns what `machine` recorded in a results file of any kind."""
+    return dict(msgspec.json.decode(path.read_bytes()).get("machine", {}))
 
 
 def now() -> str:

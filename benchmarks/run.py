@@ -73,7 +73,7 @@ def main(given: Sequence[str] | None = None) -> None:
     run = Run(
         command=shlex.join(["python", "-m", "benchmarks", *(given if given is not None else sys.argv[1:])]),
         started=results.now(),
-        machine=results.machine(),
+        machine=results.machine() | _name_others(options.servers),
         servers={name: f"{PEERS[name].title} ({PEERS[name].version})" for name in options.servers},
         scenarios={scenario.name: scenario.title for scenario in scenarios},
     )
@@ -85,6 +85,11 @@ def main(given: Sequence[str] | None = None) -> None:
     if failures:
         print("\n".join(["", "failed:", *failures]))
     sys.exit(1 if failures else 0)
+
+
+def _name_others(servers: Sequence[str]) -> dict[str, str]:
+    others = {f"{PEERS[name].title.partition(',')[0]} {PEERS[name].version}" for name in servers if "cqs" not in name}
+    return {"others": ", ".join(sorted(others))} if others else {}
 
 
 def _measure(run: Run, path: Path, fleet: Fleet, scenarios: Sequence[Scenario], repetitions: int) -> list[str]:

@@ -117,15 +117,16 @@ def main() -> None:
     parser = table.build_parser("scaling", __doc__)
     parser.add_argument("--share", type=float, default=0.08, help="of a core, for each node (default: %(default)s)")
     parser.add_argument("--seconds", type=float, default=15.0, help="of a window (default: %(default)s)")
+    parser.add_argument("--loads", nargs="+", choices=LOADS, default=list(LOADS))
     parser.add_argument("--rounds", type=int, default=3)
     options = parser.parse_args()
     if not 0 < options.share <= 1 or min(options.seconds, options.rounds) <= 0:
         parser.error("give a share above 0 and up to 1, and seconds and rounds above 0")
-    rounds: dict[tuple[str, int], list[Figures]] = {(load, count): [] for load in LOADS for count in SIZES}
+    rounds: dict[tuple[str, int], list[Figures]] = {(load, count): [] for load in options.loads for count in SIZES}
     with ThreadPoolExecutor(len(SIZES)) as pool, Ring(tuning=TUNING) as ring, ExitStack() as stack:
         deployments = [stack.enter_context(deployed(ring, count)) for count in SIZES]
         measure(deployments[0], next(iter(LOADS)), 1.0, 5.0)  # Warms Cassandra up.
-        for load in [*LOADS] * options.rounds:
+        for load in options.loads * options.rounds:
             windows = [pool.submit(measure, one, load, options.share, options.seconds) for one in deployments]
             for count, window in zip(SIZES, windows, strict=True):
                 rounds[load, count].append(found := window.result())

@@ -138,6 +138,10 @@ _FIFO_QUEUES = replace(
     _LONG_POLLS, name="fifo-queues", title="10 FIFO queues, each with 2 senders and 2 receivers", receivers=20,
     fifo_groups=101,
 )  # fmt: skip
+_BUSY_QUEUES = replace(
+    _LONG_POLLS, name="busy-queues", title="10 queues, each with 2 senders and 2 receivers", receivers=20
+)
+_ONE_SENDER = Scenario(name="one-sender", title="one sender, no receiver", mode="send", clients=1)
 _QUICK = [_mixed(16), _mixed(16, 10)]
 _CORE = [
     *(_mixed(clients) for clients in (1, 16, 64)),
@@ -166,7 +170,7 @@ _MATRIX = [
         for groups in (1, 1_000)
     ),
     *(_send(1), _send(10), _receive(1, 50_000), _receive(10, 100_000)),
-    *(_LOW_RATE, _RATE, _POLLERS, _LONG_POLLS, _FIFO_QUEUES),
+    *(_LOW_RATE, _RATE, _POLLERS, _ONE_SENDER, _BUSY_QUEUES, _LONG_POLLS, _FIFO_QUEUES),
 ]  # fmt: skip
 _ZDMQ = [
     replace(

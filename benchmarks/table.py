@@ -25,26 +25,29 @@ class Table(msgspec.Struct, frozen=True):
 
 
 def build_parser(name: str, description: str | None) -> argparse.ArgumentParser:
-    """Returns a parser with the flag that `save` needs. `name` is the module's, below `benchmarks`."""
+    """Returns a parser with the flag that `save` needs. `name` is the module's, below `benchmarks`. The commit is
+    noted now, since the tree may move on during a long run."""
     parser = argparse.ArgumentParser(
         f"python -m benchmarks.{name}", None, description, formatter_class=argparse.RawDescriptionHelpFormatter
     )
-    parser.add_argument("--output", type=Path, default=_locate(name))
+    parser.add_argument("--output", type=Path, default=locate(name))
+    parser.set_defaults(machine=results.machine())
     return parser
 
 
-def save(parser: argparse.ArgumentParser, rows: list[Row]) -> None:
-    """Prints the rows, and writes them to the file of `--output`."""
+def save(parser: argparse.ArgumentParser, rows: list[Row], others: str = "") -> None:
+    """Prints the rows, and writes them to the file of `--output`. `others` names the versions of other programs."""
     for row in rows:
         print("; ".join(f"{title}: {value}" for title, value in row.items()))
-    table = Table(" ".join([parser.prog, *sys.argv[1:]]), results.machine(), round(os.getloadavg()[0], 1), rows)
+    machine = parser.get_default("machine") | ({"others": others} if others else {})
+    table = Table(" ".join([parser.prog, *sys.argv[1:]]), machine, round(os.getloadavg()[0], 1), rows)
     parser.parse_args().output.write_bytes(msgspec.json.format(msgspec.json.encode(table), indent=1) + b"\n")
 
 
-def load(name: str) -> Table:
+def load(name: str, folder: Path = results.FOLDER) -> Table:
     """Returns the stored result of that benchmark."""
-    return msgspec.json.decode(_locate(name).read_bytes(), type=Table)
+    return msgspec.json.decode(locate(name, folder).read_bytes(), type=Table)
 
 
-def _locate(name: str) -> Path:
-    return results.FOLDER / f"{name.replace('.', '-').replace('_', '-')}.json"
+def locate(name: str, folder: Path = results.FOLDER) -> Path:
+    return folder / f"{name.replace('.', '-').replace('_', '-')}.json"

@@ -139,13 +139,17 @@ def measure(balancer: Balancer, threads: int, size: int, seconds: float, *, is_z
 def main() -> None:
     parser = table.build_parser("zero_hop", __doc__)
     parser.add_argument("--seconds", type=float, default=2, help="of pushing, in each row")
+    parser.add_argument("--threads", nargs="+", type=int, choices=_THREADS, default=_THREADS)
     parser.add_argument("--quick", action="store_true", help="only the fewest and most threads and bytes, briefly")
     options = parser.parse_args()
     if shutil.which("haproxy") is None:
         parser.error("haproxy is not on the PATH; `apt install haproxy` puts it into /usr/sbin")
-    loads, seconds = list(itertools.product(_SIZES, _THREADS)), options.seconds
+    loads, seconds = list(itertools.product(_SIZES, options.threads)), options.seconds
     if options.quick:
-        loads, seconds = list(itertools.product((_SIZES[0], _SIZES[-1]), (_THREADS[0], _THREADS[-1]))), 0.3
+        loads, seconds = (
+            list(itertools.product((_SIZES[0], _SIZES[-1]), sorted({min(options.threads), max(options.threads)}))),
+            0.3,
+        )
     stop_on_signals()
     rows: list[table.Row] = []
     with Cluster({"dc1": Share(cassandra=1, redis=1, api=2)}, Tuning(heap_min=_HEAP, heap_max=_HEAP)) as cluster:

@@ -1,6 +1,6 @@
 # Publishes the tag vX.Y.Z. CONTRIBUTING.md has the steps, and the settings that the repository needs.
 #
-#   test, build ──► image ──► chart ──► pypi ──► site, release
+#   test, figures, build ──► image ──► chart ──► pypi ──► site, release
 #
 # PyPI never takes a version twice, so it comes after the uploads that can be repeated.
 name: Release
@@ -19,6 +19,21 @@ defaults:
 jobs:
   test:
     uses: ./.github/workflows/ci.yml
+
+  figures:
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+          fetch-depth: 0
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.11"
+      - name: Check that the published figures are of this version
+        run: |
+          make .venv/.dev
+          .venv/bin/python -m tests.check_figures
 
   build:
     runs-on: ubuntu-24.04
@@ -88,7 +103,7 @@ jobs:
           retention-days: 30 # as long as a failed job can be run again; the default is one day
 
   image:
-    needs: [test, build]
+    needs: [test, figures, build]
     runs-on: ubuntu-24.04
     permissions:
       contents: read

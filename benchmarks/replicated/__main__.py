@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from statistics import median
 
-from benchmarks import page, table
+from benchmarks import markdown, table
 from benchmarks.fleet import say
 from benchmarks.replicated.contestants import CONTESTANTS, PARTS, Deployments, Measure, Window
 from benchmarks.running import stop_on_signals
@@ -67,8 +67,8 @@ def main() -> None:
     with Deployments(options.warm_up) as deployments:
         contestants = {name: start(deployments) for name, start in CONTESTANTS.items() if name in options.servers}
         rows = summarize(run_rounds(contestants, options.rounds, options.seconds))
-    table.save(parser, rows)
-    print(f"\n{page.format_rows(rows)}")
+    table.save(parser, rows, ", ".join(deployments.versions))
+    print(f"\n{markdown.format_rows(rows)}")
 
 
 if __name__ == "__main__":

@@ -46,12 +46,16 @@ class Deployments(contextlib.ExitStack):
 
     def __init__(self, cluster_warm_up_s: float) -> None:
         super().__init__()
+        self.versions: list[str] = []
+        """Of the other programs that have been started."""
         self._cluster_warm_up_s = cluster_warm_up_s
         self._folder = Path(self.enter_context(tempfile.TemporaryDirectory(prefix="cqs-replicated-")))
 
     @cached_property
     def _pair(self) -> Pair:
-        return self.enter_context(Pair())
+        pair = self.enter_context(Pair())
+        self.versions.append(f"PostgreSQL {pair.database.primary.ask('SHOW server_version').split()[0]}")
+        return pair
 
     @cached_property
     def _cluster(self) -> calls.Target:
@@ -63,7 +67,9 @@ class Deployments(contextlib.ExitStack):
 
     @cached_property
     def _rabbitmq(self) -> tuple[Sequence[str], Sequence[int]]:
-        return self.enter_context(rabbitmq.run_cluster(self._folder))
+        nodes = self.enter_context(rabbitmq.run_cluster(self._folder))
+        self.versions.append(f"RabbitMQ {rabbitmq.read_version()}")
+        return nodes
 
     def start_pair(self, kind: str) -> Measure:
         return partial(_load_cqs, _describe_pair(self._pair), kind)
@@ -89,6 +95,7 @@ class Deployments(contextlib.ExitStack):
     def start_pgmq(self) -> Measure:
         database = self._pair.database
         database.primary.ask(f"SET ROLE cqs; {downloads.pgmq_sql().read_text()}", "cqs")
+        self.versions.append(f"pgmq {downloads.PGMQ_VERSION}")
         url = database.build_url([database.primary.port])
         return partial(_load_broker, "pgmq", url, [database.primary.pid, database.standby.pid])
 

@@ -18,6 +18,11 @@ _ERLANG_FLAGS = "-start_epmd false -kernel inet_dist_use_interface {127,0,0,1} +
 """Schedulers do not spin while they wait, as RabbitMQ advises for shared cores."""
 
 
+def read_version() -> str:
+    """Returns the installed version, which is in the name of the program's folder."""
+    return PROGRAM.resolve().parents[1].name.removeprefix("rabbitmq_server-")
+
+
 @contextlib.contextmanager
 def run_cluster(folder: Path) -> Iterator[tuple[list[str], list[int]]]:
     """Yields the nodes' URLs and process ids. They start in turn, so that each joins those before it."""

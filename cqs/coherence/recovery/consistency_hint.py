@@ -25,7 +25,7 @@ from cqs.sharding.shard import Shard
 
 TAG, AUTO, K_MAX = HINT.name, HINT_AUTO, HINT_MAX
 SPREAD = 4
-"""Positions per rival. More would cost more order than they save collisions: see docs/design/benchmarks.md."""
+"""Positions per rival. More would cost more order than they save collisions: see benchmarks/hint.py."""
 FALL_MS = 50
 
 

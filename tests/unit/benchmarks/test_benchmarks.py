@@ -10,7 +10,7 @@ from xml.etree import ElementTree
 import msgspec
 import pytest
 
-from benchmarks import calls, chart, figures, fleet, page, plan, proc, run
+from benchmarks import calls, chart, comparison, figures, fleet, page, proc, run
 from benchmarks.figures import CPU, CPU_PERCENT, THROUGHPUT
 from benchmarks.plan import PLAN
 from benchmarks.results import Calls, Latency, Load, Run, Sample, save
@@ -94,36 +94,29 @@ def test_cpu_is_counted_per_thousand_calls_and_for_idle_loads_per_second() -> No
     assert cell.figure(CPU_PERCENT).median == 5
 
 
-def row_against_peers(scenario: str, mode: str) -> list[str]:
-    rates = {"cqs": 100, "elasticmq": 200, "goaws": 50}
+def row_against_elasticmq(scenario: str, mode: str, *, has_figures: bool = True) -> list[object]:
+    rates = {"cqs-memory": 400, "cqs": 100, "elasticmq": 200}
     measured = run_of(*(sample(server, 0, rate, scenario=scenario, mode=mode) for server, rate in rates.items()))
-    return page.comparison(measured).splitlines()[2].split("|")[2:-1]
+    (row,) = comparison.list_rows(measured, has_figures=has_figures)
+    return list(row.values())[1:]
 
 
-def test_page_marks_a_faster_peer_and_one_with_shorter_times() -> None:
-    assert row_against_peers("mixed-64x1", "mixed") == ["100", "**0.50**", "2.00", "1.00"]
-    assert row_against_peers("rate-2000", "rate") == ["10 ms (p99)", "**2.00**", "0.50", "1.00"]
+def test_page_marks_less_throughput_and_longer_times() -> None:
+    assert row_against_elasticmq("mixed-64x1", "mixed") == ["200", "400 (2.00)", "100 (**0.50**)"]
+    assert row_against_elasticmq("rate-2000", "rate") == ["5", "2.5 (0.50)", "10 (**2.00**)"]
 
 
-@pytest.mark.parametrize("scenario", ["long-polls", "fifo-queues"])
+@pytest.mark.parametrize("scenario", ["busy-queues", "long-polls", "fifo-queues"])
 def test_senders_that_never_pause_are_compared_by_throughput(scenario: str) -> None:
-    assert row_against_peers(scenario, "rate") == ["100", "**0.50**", "2.00", "1.00"]
+    assert row_against_elasticmq(scenario, "rate", has_figures=False) == ["2.00", "**0.50**"]
 
 
-def test_page_names_the_machine_and_the_python_of_each_run(tmp_path) -> None:
+def test_page_names_the_version_the_machine_and_the_python_of_each_run(tmp_path) -> None:
     measured = run_of(sample("cqs", 0, 100, scenario="mixed-64x1"))
-    measured.machine = {"processor": "Z80", "python": "3.99.1"}
-    save(measured, tmp_path / "mine.json")
+    measured.machine = {"version": "9.9", "cores": "4", "processor": "Z80", "python": "3.99.1"}
+    save(measured, path := tmp_path / "mine.json")
 
-    assert "|64 clients|100||\n\n(run `mine`; Z80, Python 3.99.1)" in page.render([tmp_path / "mine.json"])
-
-
-def test_page_is_current() -> None:
-    assert page.PAGE.read_text() == page.render(plan.list_results()), "run `python -m benchmarks.report`"
-
-
-def test_chart_is_current() -> None:
-    assert page.CHART.read_text() == page.render_chart(), "run `python -m benchmarks.report`"
+    assert "|64 clients|100|\n\n(`mine`: CQS 9.9, Python 3.99.1, on 4 cores of Z80)" in page.render([path])
 
 
 @pytest.mark.parametrize(

@@ -30,10 +30,23 @@ def test_pointer_is_timed_from_the_enqueue_into_an_empty_zone():
     assert (pickups.of_pointers, pickups.of_items) == ([1, 2], [1, 3, 5, 2])
 
 
+def test_backlog_is_the_most_items_that_waited_at_once():
+    pickups = pickup.Pickups()
+
+    pickups.record_enqueue("a", 3, 0)
+    pickups.record_pickup("a", 0, 1)
+    pickups.record_enqueue("b", 2, 2)
+    pickups.record_pickup("a", 0, 3)
+    pickups.record_pickup("b", 2, 4)
+    pickups.record_enqueue("a", 1, 5)
+
+    assert (pickups.most_waiting, pickups.most_in_zone) == (4, 3)
+
+
 @pytest.mark.extended
 async def test_pickup_times_all_but_the_burst():
     with running(PEERS["cqs-memory"]) as server:
-        pickups = await pickup.measure(server.endpoint, [(0, "a", 3), (0, "b", 1)], 10, is_pool=True)
+        pickups = await pickup.measure(server.endpoint, [(0, "a", 3), (0, "b", 1)], 10, 2, is_pool=True)
 
     assert (len(pickups.of_pointers), len(pickups.of_items)) == (2, 4)
 

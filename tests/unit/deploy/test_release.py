@@ -51,7 +51,7 @@ def test_a_tag_must_be_the_version_of_the_code_and_of_the_changelog(tmp_path, ta
         assert (done.returncode, (tmp_path / "output").read_text()) == (0, "version=1.2.3\nimage=ghcr.io/owner/cqs\n")
 
 
-def test_no_job_may_publish_before_the_tests_and_the_build_have_passed():
+def test_no_job_may_publish_before_the_tests_the_figures_and_the_build_have_passed():
     def find_earlier(name):
         needs = JOBS[name].get("needs", [])
         direct = {needs} if isinstance(needs, str) else set(needs)
@@ -60,7 +60,7 @@ def test_no_job_may_publish_before_the_tests_and_the_build_have_passed():
     writers = [name for name, job in JOBS.items() if "write" in job.get("permissions", {}).values()]
 
     assert writers
-    assert [name for name in writers if not find_earlier(name) >= {"test", "build"}] == []
+    assert [name for name in writers if not find_earlier(name) >= {"test", "figures", "build"}] == []
 
 
 @pytest.mark.extended
