@@ -290,7 +290,8 @@ def _declare_user(kind: str, path: Path) -> list[str]:
 
 
 def _is_ready(port: int) -> bool:
-    with suppress(OSError), urllib.request.urlopen(f"http://127.0.0.1:{port}/ready", timeout=5):
+    """A probe with a query waits for the parts that are loaded after the start, which must not be counted."""
+    with suppress(OSError), urllib.request.urlopen(f"http://127.0.0.1:{port}/ready?loaded", timeout=5):
         return True
     return False
 

@@ -3,8 +3,8 @@
     python -m benchmarks.startup --against ../release      # a checkout, measured in alternating rounds
 
 It measures `cqs serve` on a new data directory, `cqs serve --testing`, and what the fixture `cqs_server` does for a
-first test: start a `Server` and reset it. A probe of /ready also waits for the parts that are loaded after the
-start. A round that is not counted writes the bytecode.
+first test: start a `Server` and reset it. It also measures the time until /ready answers 200, on disk
+and in memory. A round that is not counted writes the bytecode.
 """
 
 from __future__ import annotations
@@ -76,7 +76,8 @@ CASES: dict[str, Callable[[dict[str, str]], float]] = {
     "cqs serve": partial(measure_serve, ["--data-dir", "data"], _CALL),
     "cqs serve --testing": partial(measure_serve, ["--testing"], _CALL),
     "the fixture's first test": measure_fixture,
-    "cqs serve, until /ready": partial(measure_serve, ["--data-dir", "data"], _PROBE),
+    "/ready, on disk": partial(measure_serve, ["--data-dir", "data"], _PROBE),
+    "/ready, in memory": partial(measure_serve, ["--in-memory"], _PROBE),
 }
 
 
@@ -84,6 +85,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--against", type=Path, metavar="FOLDER", help="a checkout to compare with")
     parser.add_argument("--rounds", type=int, default=9)
+    parser.add_argument("--ready", action="store_true", help="measure only the times until /ready")
     options = parser.parse_args()
     if options.against and not (options.against / "cqs/__init__.py").exists():
         parser.error(f"{options.against} is no checkout of CQS")
@@ -93,6 +95,8 @@ def main() -> None:
     inherited = {name: value for name, value in os.environ.items() if not name.startswith("CQS_")}
     environments = [inherited | {"PYTHONPATH": str(tree), "PYTHONDONTWRITEBYTECODE": ""} for tree in trees]
     for name, measure in CASES.items():
+        if options.ready and not name.startswith("/ready"):
+            continue
         rounds = [[measure(one) for one in environments] for _ in range(1 + options.rounds)][1:]
         own_s, *other_s = map(statistics.median, zip(*rounds, strict=True))
         ratio = statistics.median(times[0] / times[-1] for times in rounds)

@@ -585,6 +585,7 @@ async def _accept(server: _Server, stop: Shutdown) -> None:
         metrics_token=config.monitoring.metrics_token,
         is_shedding=bool if engine.cluster.is_standalone else server.readiness.is_shedding,
         build_mounts=server.build_mounts,
+        is_ready_before_loading=engine.cluster.is_standalone,  # A damaged installation must halt a rolling update.
         facts={"auth": config.security.auth} | ({"role": role} if role else {}),
         front=wiring.console_url(config, "").removeprefix("/"),
         disabled=explain_disabled(config),

@@ -7,6 +7,9 @@ exchange frames, which are byte strings prefixed with their length.
 The child lives as long as this end of the socket is open. When the server is gone, for whatever reason, the child reads
 EOF, finishes its work and exits. The server handles signals to the process group; the child starts and stays with them
 blocked.
+
+A child that is started ahead has only SOCKET in its command. Its first message has the arguments, separated by NUL, and
+the descriptors.
 """
 
 from __future__ import annotations
@@ -19,8 +22,8 @@ import socket
 import subprocess
 import sys
 from collections import deque
-from collections.abc import Callable, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import cqs
@@ -28,6 +31,7 @@ from cqs.util.frames import framed, take_frames
 
 _READ_BYTES = 1 << 18
 _SEND_BUFFER_BYTES = 4 << 20
+_started_ahead: dict[str, tuple[subprocess.Popen[bytes], socket.socket]] = {}
 
 
 def build_environment() -> dict[str, str]:
@@ -37,6 +41,51 @@ def build_environment() -> dict[str, str]:
     if root in (*site.getsitepackages(), site.getusersitepackages()):
         return dict(os.environ)
     return os.environ | {"PYTHONPATH": os.pathsep.join(filter(None, [root, os.environ.get("PYTHONPATH")]))}
+
+
+@contextmanager
+def starting_ahead(module: str) -> Iterator[None]:
+    """Starts the module now, for the first `Child` of it within the block, so that both processes do their imports at
+    the same time. A process that no `Child` took is killed at the end. Do not fork within the block."""
+    with suppress(OSError):  # `Child` tries again, and reports it.
+        _started_ahead[module] = _start(module, (), ())
+    try:
+        yield
+    finally:
+        if (unused := _started_ahead.pop(module, None)) is not None:
+            _discard(*unused)
+
+
+def _start(
+    module: str, arguments: Sequence[str], pass_fds: Sequence[int]
+) -> tuple[subprocess.Popen[bytes], socket.socket]:
+    """Returns the new process, and this end of its socket. Raises OSError."""
+    ours, theirs = socket.socketpair()
+    ours.setblocking(False)
+    with suppress(OSError):  # macOS refuses a size beyond its limit
+        ours.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, _SEND_BUFFER_BYTES)
+    held = signal.pthread_sigmask(signal.SIG_BLOCK, (signal.SIGINT, signal.SIGTERM, signal.SIGHUP))
+    try:
+        process = subprocess.Popen(
+            [sys.executable, "-P", "-m", module, str(theirs.fileno()), *arguments],
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.DEVNULL,
+            pass_fds=(theirs.fileno(), *pass_fds),
+            env=build_environment(),
+        )
+    except OSError:
+        ours.close()
+        raise
+    finally:
+        signal.pthread_sigmask(signal.SIG_SETMASK, held)
+        theirs.close()
+    return process, ours
+
+
+def _discard(process: subprocess.Popen[bytes], link: socket.socket) -> None:
+    link.close()
+    process.kill()
+    process.wait()
 
 
 class Child:
@@ -60,28 +109,17 @@ class Child:
         self._drained = drained
         self._in = bytearray()
         self._out: deque[memoryview] = deque()
-        ours, theirs = socket.socketpair()
-        ours.setblocking(False)
-        with suppress(OSError):  # macOS refuses a size beyond its limit
-            ours.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, _SEND_BUFFER_BYTES)
-        held = signal.pthread_sigmask(signal.SIG_BLOCK, (signal.SIGINT, signal.SIGTERM, signal.SIGHUP))
-        try:
-            self._process = subprocess.Popen(
-                [sys.executable, "-P", "-m", module, str(theirs.fileno()), *arguments],
-                stdin=subprocess.DEVNULL,
-                stdout=subprocess.DEVNULL,
-                pass_fds=(theirs.fileno(), *pass_fds),
-                env=build_environment(),
-            )
-        except OSError:
-            ours.close()
-            raise
-        finally:
-            signal.pthread_sigmask(signal.SIG_SETMASK, held)
-            theirs.close()
-        self._link = ours
+        if (ahead := _started_ahead.pop(module, None)) is None:
+            self._process, self._link = _start(module, arguments, pass_fds)
+        else:
+            self._process, self._link = ahead
+            try:
+                socket.send_fds(self._link, [b"\0".join(map(os.fsencode, arguments))], pass_fds)
+            except OSError:  # It died, or can't get the descriptors.
+                _discard(*ahead)
+                self._process, self._link = _start(module, arguments, pass_fds)
         self._loop = asyncio.get_running_loop()
-        self._loop.add_reader(ours.fileno(), self._receive)
+        self._loop.add_reader(self._link.fileno(), self._receive)
 
     @property
     def pid(self) -> int:

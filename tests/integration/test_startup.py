@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+import fcntl
 import os
+import signal
 import subprocess
 import sys
 
 import boto3
 import pytest
 
-from tests.integration.process import ROOT, START_S_MAX, serving_by
+from cqs.store.sqlite.data_dir import LOCK_NAME
+from tests.integration.process import ROOT, START_S_MAX, serving, serving_by
+from tests.processes import children_of, command_of, runs
+from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -26,7 +31,7 @@ def list_imports(errors):
 
 
 @pytest.mark.parametrize("flags", [["--data-dir", "data"], ["--testing"]], ids=["durable", "testing"])
-def test_the_life_of_a_message_needs_no_deferred_library(flags, tmp_path):
+def test_readiness_and_the_life_of_a_message_need_no_deferred_library(flags, tmp_path):
     """The timer for loading them is put off, and an import of one of them would end the process."""
     guard = (
         "import os, cqs.util.imports\nwith cqs.util.imports.importing_server(): import cqs.server\n"
@@ -37,6 +42,7 @@ def test_the_life_of_a_message_needs_no_deferred_library(flags, tmp_path):
     words = [sys.executable, "-c", SERVE.format(guard), "serve", "--port", "0", *FEW_CLIENTS, *flags]
 
     with serving_by(words, tmp_path, dict(os.environ)) as server:
+        assert server.get("/ready")[0] == 200
         sqs = boto3.client("sqs", "us-east-1", endpoint_url=server.endpoint, **KEYS)
         url = sqs.create_queue(QueueName="orders")["QueueUrl"]
         sqs.send_message(QueueUrl=url, MessageBody="hello")
@@ -54,6 +60,23 @@ def test_the_writer_process_loads_neither_a_log_nor_an_event_loop():
 
     assert "sqlite3" in imported
     assert not {"structlog", "asyncio"} & imported
+
+
+def test_the_writer_that_starts_ahead_is_the_only_one_and_holds_the_lock_after_the_server_has_died(tmp_path):
+    with serving("--data-dir", str(tmp_path)) as server, (tmp_path / LOCK_NAME).open() as lock:
+        (writer,) = [pid for pid in children_of(server.process.pid) if "cqs.store.sqlite.writing" in command_of(pid)]
+        assert command_of(writer)[-2] == "cqs.store.sqlite.writing"
+        assert server.call("CreateQueue", QueueName="orders")["QueueUrl"]
+        os.kill(writer, signal.SIGSTOP)
+        try:
+            server.process.kill()
+            server.process.wait()
+
+            with pytest.raises(BlockingIOError):
+                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        finally:
+            os.kill(writer, signal.SIGCONT)
+        wait_until(lambda: not runs(writer))
 
 
 def serve_broken(setup, *flags, **env):

@@ -86,3 +86,48 @@ async def test_a_failure_to_load_reaches_whoever_started_the_server():
 
     assert await reader.read() == b""
     writer.close()
+
+
+EARLY = {"is_lazy": True, "is_ready_before_loading": True, "facts": {"auth": "open"}}
+
+
+@pytest.mark.parametrize("path", ["/ready", "/health", "/accepting", "/_localstack/health", "/_localstack/init/ready"])
+@pytest.mark.parametrize("line", ["GET {} HTTP/1.1\r\nHost: a", "GET {} HTTP/1.0", "HEAD {} HTTP/1.1\r\nHost: a"])
+async def test_a_probe_gets_the_same_answer_before_the_loading_as_after_it(line, path):
+    async def ask(door):
+        reader, writer = await door.connect()
+        writer.write(f"{line.format(path)}\r\nConnection: close\r\n\r\n".encode())
+        head, _, body = (await reader.read()).partition(b"\r\n\r\n")
+        writer.close()
+        status, *fields = head.split(b"\r\n")
+        return status.split()[1], {one for one in fields if not one.startswith((b"Date:", b"Connection:"))}, body
+
+    mounts = SlowMounts()
+    mounts.may_end.set()
+    async with (await make_world()).listening(build_mounts=mounts.build, **EARLY) as door:
+        early = await ask(door)
+        assert (early[0], mounts.count) == (b"200", 0)
+        await door.app.load()
+
+        assert await ask(door) == early
+
+
+@pytest.mark.parametrize(
+    ("sent", "site", "status"),
+    [
+        (b"GET /ready HTTP/1.1\r\nHost: a\r\n\r\n", {"why_not_ready": lambda: "draining"}, 503),
+        (b"GET /ready HTTP/1.1\r\nHost: a\r\n\r\n", {"public_troubles": lambda: ["store"]}, 200),
+        (b"GET /ready?loaded HTTP/1.1\r\nHost: a\r\n\r\n", {}, 200),
+        (b"GET /ready HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\n\r\n", {}, 200),
+        (b"GET /ready HTTP/1.1\r\nHost: a\r\nAuthorization: AWS key:signature\r\n\r\n", {}, 400),
+        (b"GET /ready HTTP/1.1\r\n\r\n", {}, 400),
+        (b"GET /ready HTTP/1.1\r\nHost a\r\n\r\n", {}, 400),
+        (HEALTH * 2, {}, 200),
+    ],
+    ids=["not ready", "degraded", "query", "body", "a bucket", "no host", "malformed", "pipelined"],
+)
+async def test_only_a_plain_probe_of_a_healthy_server_is_answered_before_the_loading(sent, site, status):
+    mounts = SlowMounts()
+    mounts.may_end.set()
+    async with (await make_world()).listening(build_mounts=mounts.build, **EARLY, **site) as door:
+        assert ((await door.exchange(sent)).status, mounts.count) == (status, 1)

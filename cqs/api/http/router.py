@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Sequence
 from contextlib import aclosing, asynccontextmanager
 from fnmatch import fnmatchcase
 from typing import Any, cast
@@ -28,20 +28,13 @@ from cqs.api.http.connection import report_undelivered
 from cqs.api.http.exchange import Exchange, find_exchange
 from cqs.api.http.limits import METHODS, HttpLimits, find_violation
 from cqs.api.http.memory_budget import MemoryBudget
-from cqs.api.http.responses import SERVER, ReplyWriter, announce_close
+from cqs.api.http.probes import PROBE_PATHS, answer_probe
+from cqs.api.http.responses import ReplyWriter, announce_close
 from cqs.api.http.site import Site
 from cqs.api.protocol import other_services
 from cqs.api.request import SLICE_BYTES, Reply, Request, index_headers
-from cqs.util.disclosure import may_see_details, redact_refusal
+from cqs.util.disclosure import may_see_details
 
-HEALTH_PATHS = frozenset({"/health", "/healthz"})
-READY_PATHS = frozenset({"/ready", "/readyz"})
-ACCEPTING_PATHS = frozenset({"/accepting"})
-_LOCALSTACK_HEALTH, _LOCALSTACK_INIT = "/_localstack/health", "/_localstack/init"
-_STAGES = ("BOOT", "START", "READY", "SHUTDOWN")
-_STAGE_OF_PATH = {f"{_LOCALSTACK_INIT}/{spelling}": stage for stage in _STAGES for spelling in (stage, stage.lower())}
-_LOCALSTACK_PATHS = frozenset({_LOCALSTACK_HEALTH, _LOCALSTACK_INIT, *_STAGE_OF_PATH})
-_PROBE_PATHS = HEALTH_PATHS | READY_PATHS | ACCEPTING_PATHS | _LOCALSTACK_PATHS
 _TO_ROOT = {"/": "", "/admin": "", "/admin/": "../"}
 """Where people look for the console, and the way from there to the root. Relative, as a proxy may add a prefix."""
 _POLL_S = 0.01
@@ -93,7 +86,7 @@ class Router:
         """Returns the server for the request, or why its head is refused."""
         path = request.target.partition(b"?")[0].decode("utf-8", "surrogateescape")
         mount = self._find_mount(path)
-        methods = None if mount or path in _PROBE_PATHS else METHODS
+        methods = None if mount or path in PROBE_PATHS else METHODS
         if methods is None and other_services.find_service(request, index_headers(request.headers)) == "S3":
             return BadRequest(other_services.explain("S3"))  # A bucket may be named `health` or `metrics`.
         problem = find_violation(request.method, request.target, is_http_11, request.headers, self._limits, methods)
@@ -113,8 +106,9 @@ class Router:
             return web.Response()  # Nobody is there to read it.
         path = request.raw_path.partition("?")[0]
         response: web.StreamResponse
-        if path in _PROBE_PATHS and "Action" not in request.query:
-            response = self._answer_probe(request, path)
+        if path in PROBE_PATHS and "Action" not in request.query:
+            status, state = answer_probe(self.site, path, is_operator=may_see_details(request, self.site.metrics_token))
+            response = web.json_response(state, status=status)
         elif self.site.front and request.method == "GET" and request.raw_path in _TO_ROOT and _is_from_browser(request):
             response = web.Response(status=302, headers={hdrs.LOCATION: _TO_ROOT[path] + self.site.front})
         else:
@@ -124,20 +118,6 @@ class Router:
             return await write_reply(request, exchange, reply, is_last=is_refusal)
         exchange.begin_response(response)
         return response
-
-    def _answer_probe(self, request: web.BaseRequest, path: str) -> web.Response:
-        site = self.site
-        if path in HEALTH_PATHS:
-            return _health_response("", site.facts)
-        is_operator = may_see_details(request, site.metrics_token)
-        if path in READY_PATHS:
-            if is_operator:
-                return _health_response(site.why_not_ready(), site.facts, site.troubles())
-            return _health_response(redact_refusal(site.why_not_ready()), site.facts, site.public_troubles())
-        if path in ACCEPTING_PATHS:
-            reason = (site.why_not_accepting or site.why_not_ready)()
-            return _health_response(reason if is_operator else redact_refusal(reason), site.facts)
-        return _answer_localstack(path, is_ready=not site.why_not_ready())
 
     async def _serve(self, request: web.BaseRequest, exchange: Exchange) -> tuple[Reply, bool]:
         """Returns the reply, and whether it refuses the body."""
@@ -230,29 +210,6 @@ async def write_reply(
 def _is_from_browser(request: web.BaseRequest) -> bool:
     """Returns whether a browser sent it, rather than an SDK that calls an action by GET."""
     return "text/html" in request.headers.get(hdrs.ACCEPT, "")
-
-
-def _health_response(problem: str, facts: Mapping[str, str], troubles: Sequence[str] = ()) -> web.Response:
-    state: dict[str, object] = {"status": "unavailable", "reason": problem} if problem else {"status": "ok"}
-    if troubles and not problem:
-        state = {"status": "degraded", "troubles": list(troubles)}
-    elif troubles and facts.get("role") == "standby":  # It is never ready.
-        state["troubles"] = list(troubles)
-    return web.json_response({**state, **facts}, status=503 if problem else 200)
-
-
-def _answer_localstack(path: str, *, is_ready: bool) -> web.Response:
-    """Answers a health or init probe in LocalStack's format. No init scripts run here, and the status is that of
-    /ready. Some scripts search the text for `"sqs": "running"` and some for `"sqs": "available"`, so it has both."""
-    completed = {"BOOT": True, "START": True, "READY": is_ready, "SHUTDOWN": False}
-    state: dict[str, object] = {
-        "completed": completed if path == _LOCALSTACK_INIT else completed[_STAGE_OF_PATH.get(path, "READY")],
-        "services": dict.fromkeys(("sqs", "sns"), "running" if is_ready else "starting"),
-        "features": {"sqs": "available", "sns": "available", "initScripts": "initialized"} if is_ready else {},
-    }
-    if path != _LOCALSTACK_HEALTH:
-        state["scripts"] = []
-    return web.json_response(state, status=200 if is_ready else 503, headers={hdrs.SERVER: SERVER})
 
 
 class _EndOfResponse(AbstractAccessLogger):

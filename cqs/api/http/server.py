@@ -4,7 +4,7 @@ socket ─► acceptor ─► FastConnection: simple requests ──────
                       └► Connection (deadlines, limits): all others ─► aiohttp ─► Router
 
 aiohttp, the router and the mounted applications take a third of a start, so a server may load them after it. Only the
-requests that need them wait for that.
+requests that need them wait for that; a health probe need not (`cqs.api.http.probes`).
 """
 
 from __future__ import annotations
@@ -24,6 +24,7 @@ from cqs.api.http.connections import Connections
 from cqs.api.http.fast_path import FastConnection, FastPath
 from cqs.api.http.limits import DEFAULT_LIMITS, HttpLimits
 from cqs.api.http.memory_budget import MemoryBudget
+from cqs.api.http.probes import answer_early
 from cqs.api.http.site import Site
 from cqs.errors import CannotStart
 from cqs.util.imports import import_all
@@ -171,7 +172,8 @@ class HttpServer:
     def _fall_back(self, received: bytes) -> asyncio.Protocol:
         if self._host is not None and self._fast_path is not None and received.startswith(PREFACE):
             return Greeter(self._host, self.connections, functools.partial(FastConnection, self._fast_path))
-        return self.connection()
+        is_early = self._router is None and self._site.is_ready_before_loading
+        return (is_early and answer_early(self._site, received, self._limits)) or self.connection()
 
     def connection(self) -> Connection:
         """Returns a protocol for one new connection."""

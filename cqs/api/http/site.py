@@ -39,6 +39,8 @@ class Site:
     """The bearer token with which a health probe gets those details."""
     build_mounts: Callable[[], Awaitable[Mounts]] = _build_no_mounts
     """Builds the mounted applications. It is called once, after aiohttp has been imported."""
+    is_ready_before_loading: bool = False
+    """Whether health probes are answered before aiohttp and the mounted applications are loaded."""
     facts: Mapping[str, str] = field(default_factory=dict)
     """Further members of the answer to /health."""
     front: str = ""

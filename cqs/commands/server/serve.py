@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import sys
+from contextlib import ExitStack
 
 import click
 
 from cqs.commands.options import ServeCommand, load_settings, with_settings
+from cqs.config import Config
 from cqs.util.imports import importing_server
 from cqs.util.interrupt import loading
 
@@ -42,10 +44,22 @@ def command(**given: object) -> None:
       aws sqs create-queue --queue-name orders     (AWS CLI 1: aws --endpoint-url $AWS_ENDPOINT_URL_SQS sqs ...)
     """
     loaded = load_settings(given)
-    with loading(), importing_server():
-        if loaded.config.storage.is_testing:
-            from cqs.testing.resettable import run
-        else:
-            from cqs.server import run
+    with ExitStack() as stack:
+        with loading(), importing_server():
+            if _needs_writer(loaded.config):
+                from cqs.util.child_process import starting_ahead
 
-    sys.exit(run(loaded))
+                stack.enter_context(starting_ahead("cqs.store.sqlite.writing"))
+            if loaded.config.storage.is_testing:
+                from cqs.testing.resettable import run
+            else:
+                from cqs.server import run
+
+        sys.exit(run(loaded))
+
+
+def _needs_writer(config: Config) -> bool:
+    """Returns whether this process will start the one that writes to SQLite."""
+    backends = config.backends
+    is_sqlite = not (config.storage.is_in_memory or backends.cassandra or backends.postgres)
+    return is_sqlite and backends.sqlite_writer == "process" and config.clustering.workers == 1

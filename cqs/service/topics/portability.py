@@ -27,7 +27,7 @@ _OTHER_ACTIONS = (
 )
 _ACTIONS = {"*", *(f"sns:{name}".lower() for name in (*TOPIC_GRANTS, *_OTHER_ACTIONS))}
 """The actions that a topic's policy may name. They include those that SNS neither documents nor is known to refuse."""
-_BAD_IN_TAG = re.compile(r"[^\w\s.:/=+@\x80-\U0010ffff-]")
+_BAD_IN_TAG = re.compile(r"(?![\w\s.:/=+@-])[\x00-\x7f]")
 """Matches a character that SNS refuses in a tag. It matches only ASCII, since which other characters SNS refuses is not
 known."""
 WARNINGS_MAX = 10

@@ -1,5 +1,6 @@
 """The program of the child process that commits the server's writes to SQLite. `cqs.store.sqlite.writer_process` starts
-it as `python -m cqs.store.sqlite.writing SOCKET FILE`.
+it as `python -m cqs.store.sqlite.writing SOCKET FILE`. If it is started ahead, the file and the lock come over the
+socket.
 
     SOCKET ──► jobs ──► Writer (BEGIN ─ rows ─ COMMIT) ──► results ──► SOCKET
 
@@ -10,6 +11,7 @@ both are gone. Its first reply says that it is ready, or why it can't start.
 
 from __future__ import annotations
 
+import os
 import socket
 import sqlite3
 import sys
@@ -59,10 +61,17 @@ def _bind_quickly() -> None:
         sqlite3.register_adapter(kind, lambda value: value)
 
 
+def _wait_for_file(link: socket.socket) -> str:
+    """Returns the file's name, or "" if the server has ended first. The lock that comes with it stays open."""
+    name, locks, _, _ = socket.recv_fds(link, _READ_BYTES, 1)
+    return os.fsdecode(name) if locks else ""
+
+
 def main() -> None:
     _bind_quickly()
     with socket.socket(fileno=int(sys.argv[1])) as link, suppress(ConnectionError):
-        serve(link, Path(sys.argv[2]))
+        if file := sys.argv[2] if sys.argv[2:] else _wait_for_file(link):
+            serve(link, Path(file))
 
 
 if __name__ == "__main__":

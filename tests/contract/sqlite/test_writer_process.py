@@ -22,8 +22,11 @@ from cqs.store.sqlite.data_dir import LOCK_NAME, DataDirectory
 from cqs.store.sqlite.jobs import Append, Work
 from cqs.store.sqlite.store import SqliteStore
 from cqs.testing.clock import ManualClock
+from cqs.util.child_process import starting_ahead
 from tests.contract.sqlite.home import SqliteHome, is_alive, kill, pid_of
 from tests.contract.store.home import Maker, addresses_of, held, lease_of
+from tests.processes import children_of, runs
+from tests.waiting import wait_until
 
 
 @pytest.fixture
@@ -245,3 +248,24 @@ def test_a_start_does_not_wait_for_ever(tmp_path: Path, monkeypatch: pytest.Monk
     with pytest.raises(DataInUse, match=str(dead.pid)):
         DataDirectory(tmp_path).take()
     os.close(lock)
+
+
+async def test_a_writer_that_died_while_it_waited_for_the_store_is_replaced(home: SqliteHome) -> None:
+    before = set(children_of(os.getpid()))
+    with starting_ahead("cqs.store.sqlite.writing"):
+        (ahead,) = set(children_of(os.getpid())) - before
+        os.kill(ahead, signal.SIGKILL)
+        wait_until(lambda: not runs(ahead))
+
+        store = await home.open()
+
+    assert pid_of(store) != ahead
+    await home.close()
+
+
+def test_a_writer_that_no_store_needed_is_ended() -> None:
+    before = set(children_of(os.getpid()))
+    with starting_ahead("cqs.store.sqlite.writing"):
+        (ahead,) = set(children_of(os.getpid())) - before
+
+    assert ahead not in children_of(os.getpid())
