@@ -45,13 +45,14 @@ def draw_bars(run: Run) -> str:
     return _frame([*parts, f'<text x="{_MARGIN}" y="{y}" font-size="12">{_LEGEND}</text>'], y + _MARGIN, font_px=13)
 
 
-def draw_lines(panels: Sequence[Panel], step_s: int = 1, tick_s: int = 20) -> str:
-    """The panels share the time axis."""
+def draw_lines(panels: Sequence[Panel], step_s: int = 1, tick_s: int = 20, caption: Sequence[str] = ()) -> str:
+    """The panels share the time axis. The lines of the caption stand below it."""
     seconds = step_s * max(len(values) for panel in panels for values in panel.lines.values())
     step, height = (_WIDTH - _LEFT - _MARGIN) / seconds, len(panels) * _PANEL + 28
     parts = [part for at, panel in enumerate(panels, 1) for part in _draw_panel(panel, at * _PANEL, step * step_s)]
     parts += [_write(_LEFT + at * step, height - 10, f"{at} s", "middle") for at in range(0, seconds, tick_s)]
-    return _frame(parts, height, font_px=12)
+    parts += [_write(_MARGIN, height - 10 + _LINE * at, line) for at, line in enumerate(caption, 1)]
+    return _frame(parts, height + _LINE * len(caption), font_px=12)
 
 
 def _frame(parts: Sequence[str], height: int, font_px: int) -> str:

@@ -2,7 +2,7 @@
 
     python -m tests                         make test
     python -m tests --slow                  make test-slow
-    python -m tests --all [--part=NAME]     make test-all
+    python -m tests --all [--part=NAME]     make test-all; writes the table of drills in docs/design
     python -m tests --times SINCE           prints the times of the first two beside their aims, if they ran since then
 
 Other arguments are passed to one run of pytest, which chooses from all tests but the extended ones, or with `--all`
@@ -121,13 +121,24 @@ def _run_parts(only: str | None, seed: int | None) -> Counts:
     for part in [only] if only else list(record.pending):
         own_seed = _draw_seed(seed)
         print(f"\nmake test-all PART={part} SEED={own_seed}", flush=True)
-        run = partial(_run_pytest, ["-n", "4", "--durations=25", f"--part={part}"], own_seed)
-        record.parts[part] = _measure(run, own_seed)
+        record.parts[part] = _measure(partial(_run_part, part, own_seed), own_seed)
         if part in record.pending and record.parts[part].commit == record.commit:
             record.pending.remove(part)
         results.save(record)
     print(f"\n{results.format_parts(PARTS if only is None else record.parts, record.parts)}\n")
     return sum((record.parts[part].counts for part in ([only] if only else PARTS)), Counts())
+
+
+def _run_part(part: str, seed: int) -> Counts:
+    """Writes the part's drills into the manual's table, also after an interruption."""
+    drilled = results.RECORD.with_name("drill-records") / part
+    try:
+        return _run_pytest(["-n", "4", "--durations=25", f"--record-drills={drilled}", f"--part={part}"], seed)
+    finally:
+        if drilled.exists():
+            from tests.drills.recording import publish  # It imports the server.
+
+            publish(drilled)
 
 
 def _draw_seed(given: int | None) -> int:

@@ -20,6 +20,7 @@ import signal
 import sys
 from collections.abc import Iterator
 from contextlib import suppress
+from pathlib import Path
 
 import pytest
 import structlog
@@ -44,6 +45,7 @@ _reported: set[str] = set()
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--seed", type=int, help="seed of drills, crash tests and property-based tests (default: fixed)")
     parser.addoption("--part", choices=list(parts.PARTS), help="run only this part of the tests (tests/parts.py)")
+    parser.addoption("--record-drills", type=Path, metavar="FOLDER", help="needs --seed (tests/drills/recording.py)")
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -52,6 +54,8 @@ def pytest_configure(config: pytest.Config) -> None:
     seed = config.getoption("seed")
     if seed is not None:
         config.option.hypothesis_seed = seed
+    elif config.getoption("record_drills"):
+        raise pytest.UsageError("--record-drills needs --seed")
     settings.register_profile("cqs", derandomize=seed is None, database=None, deadline=None, print_blob=True)
     settings.load_profile("cqs")
     for name in list(os.environ):

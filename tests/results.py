@@ -12,6 +12,7 @@ from xml.etree import ElementTree
 import msgspec
 
 RECORD = Path(__file__).parents[1] / "build" / "test-results.json"
+_WRITTEN_BY_RUNS = ("docs/design/drills.json", "docs/design/testing.md", "docs/images/soak.svg")
 
 
 class Counts(msgspec.Struct, frozen=True):
@@ -74,7 +75,8 @@ def count_tests(report: Path, exit_code: int) -> Counts:
 
 
 def describe_commit() -> str:
-    """Returns the id of HEAD, with a digest of what is not committed; "" outside a git repository."""
+    """Returns the id of HEAD, with a digest of what is not committed; "" outside a git repository. The files
+    to which the drills and the soak write their figures do not count."""
 
     def ask(*words: str) -> bytes:
         return subprocess.run(["git", *words], capture_output=True, check=True).stdout
@@ -82,7 +84,7 @@ def describe_commit() -> str:
     try:
         commit = ask("rev-parse", "--short=8", "HEAD").decode().strip()
         new = [Path(os.fsdecode(name)) for name in ask("ls-files", "-z", "--others", "--exclude-standard").split(b"\0")]
-        changes = ask("diff", "--binary", "HEAD")
+        changes = ask("diff", "--binary", "HEAD", "--", *(f":(exclude){name}" for name in _WRITTEN_BY_RUNS))
         changes += b"".join(bytes(path) + hashlib.sha256(path.read_bytes()).digest() for path in new if path.is_file())
     except (OSError, subprocess.CalledProcessError):
         return ""

@@ -16,7 +16,8 @@ from spark_jobs.report.page import write_report
 from spark_jobs.views import Views
 from tests.console.desk import Desk, make_desk
 from tests.console.hostile import let_through
-from tests.drills.report import DOCS, keep
+from tests.drills.drills import DRILLS
+from tests.drills.report import UNFINISHED, begin_row, keep
 from tests.drills.test_report import ROW
 from tests.engine import ACCOUNT
 from tests.spark.test_report import found
@@ -188,7 +189,7 @@ async def test_audit_that_goes_on_is_listed_by_its_folder(empty: Desk, tmp_path:
 
 async def test_drills_are_listed_and_opened_with_what_repeats_them(empty: Desk, tmp_path: Path) -> None:
     keep(ROW, tmp_path / "july")
-    keep(dataclasses.replace(ROW, is_long=True, lost=2, broken=["2 lost, at most 0"]), tmp_path / "july")
+    keep(dataclasses.replace(ROW, name=DRILLS[2].name, lost=2, broken=["2 lost, at most 0"]), tmp_path / "july")
 
     listed = await empty.get("/reports")
     opened = await empty.get("/reports/july/drills.json")
@@ -200,10 +201,10 @@ async def test_drills_are_listed_and_opened_with_what_repeats_them(empty: Desk, 
     assert "python -m tests.drills" in opened.text
 
 
-def test_the_drills_of_this_project_are_read() -> None:
-    content = (DOCS / "drills.json").read_bytes()
+def test_a_drill_that_did_not_finish_is_read_as_failed(tmp_path: Path) -> None:
+    keep(begin_row(DRILLS[0], 7), tmp_path)
 
-    assert len(parse_drills(content)) == len(json.loads(content)) > 10
+    assert [one.broken for one in parse_drills((tmp_path / "drills.json").read_bytes())] == [[UNFINISHED]]
 
 
 @pytest.mark.parametrize(

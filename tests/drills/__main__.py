@@ -21,7 +21,7 @@ from types import FrameType
 from tests.cassandra_server import Ring
 from tests.drills.drills import DRILLS, Drill
 from tests.drills.place import RING_OF
-from tests.drills.report import DOCS, commit_here, keep, row_of
+from tests.drills.report import DOCS, begin_row, finish_row, keep
 from tests.drills.result import Result, perform, why_not
 
 
@@ -56,20 +56,24 @@ def _perform_all(drills: list[Drill], datacenters: Sequence[str], given: argpars
                 continue
             seed = given.seed if given.seed is not None else random.SystemRandom().randrange(10**9)
             messages = (given.messages or drill.messages) if given.long else 0
-            commit = commit_here()
-            result = asyncio.run(perform(drill, seed, ring=ring, messages=messages))
-            failed += _tell(result, commit, given.log, given.into)
+            row = begin_row(drill, seed, messages)
+            try:
+                result = asyncio.run(perform(drill, seed, ring=ring, messages=messages))
+            except Exception:
+                keep(row, given.into)
+                raise
+            keep(finish_row(row, result), given.into)
+            failed += _tell(result, given.log)
     return failed
 
 
-def _tell(result: Result, commit: str, log: Path | None, folder: Path) -> bool:
-    """Prints and stores the figures. Returns whether the drill failed."""
+def _tell(result: Result, log: Path | None) -> bool:
+    """Prints the figures. Returns whether the drill failed."""
     print(result, flush=True)
     for problem in result.wrong:
         print(f"  WRONG: {problem}", flush=True)
     if log is not None:
         result.history.write(log)
-    keep(row_of(result, commit), folder)
     return bool(result.wrong)
 
 

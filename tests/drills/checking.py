@@ -8,6 +8,7 @@ takes 60 s more (`Load.drain_s_max`); TIMEOUT_S is large enough that its verdict
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from contextlib import ExitStack
 
 import pytest
@@ -15,11 +16,13 @@ import pytest
 from tests.cassandra_server import Ring, Tuning
 from tests.drills.drills import DRILLS, Drill
 from tests.drills.place import RING_OF, Kind
-from tests.drills.result import perform, why_not
+from tests.drills.result import Result, perform, why_not
 from tests.needs import absent
 from tests.processes import runs
 
 TIMEOUT_S = 480
+Record = Callable[[Result], None]
+"""The fixture `record`."""
 
 
 class Rings:
@@ -56,20 +59,21 @@ def drills(kind: Kind) -> list[object]:
     ]
 
 
-async def check(drill: Drill, seed: int, ring: Ring | None = None) -> None:
+async def check(drill: Drill, seed: int, record: Record, ring: Ring | None = None) -> None:
     """Performs the drill and fails with the seed and the broken guarantees."""
     if why_not(drill):
         absent(drill.name, why_not(drill))
     result = await perform(drill, seed, ring=ring)
+    record(result)
     print(result)
     assert not result.wrong, f"seed {result.seed}: {'; '.join(result.wrong)}"
 
 
-async def check_on(drill: Drill, seed: int, rings: Rings) -> None:
+async def check_on(drill: Drill, seed: int, record: Record, rings: Rings) -> None:
     """Like `check`, on Cassandra nodes, which must all be alive afterwards."""
     ring = rings.of(drill.kind)
     try:
-        await check(drill, seed, ring)
+        await check(drill, seed, record, ring)
         assert all(runs(node.pid) for node in ring.nodes), "the next drill stands on them, too"
     except BaseException:
         rings.stop()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.cassandra_server import Ring
-from tests.drills.checking import TIMEOUT_S, check, drills
+from tests.drills.checking import TIMEOUT_S, Record, check, drills
 from tests.drills.drills import Drill
 from tests.drills.place import Kind
 from tests.needs import needs
@@ -15,21 +15,21 @@ pytestmark = pytest.mark.timeout(TIMEOUT_S)
 
 
 @pytest.mark.parametrize("drill", drills(Kind.EMBEDDED))
-async def test_embedded(drill: Drill, seed: int) -> None:
-    await check(drill, seed)
+async def test_embedded(drill: Drill, seed: int, record: Record) -> None:
+    await check(drill, seed, record)
 
 
 @needs("redis-server")
 @pytest.mark.parametrize("drill", drills(Kind.REDIS_SQLITE))
-async def test_redis(drill: Drill, seed: int) -> None:
-    await check(drill, seed)
+async def test_redis(drill: Drill, seed: int, record: Record) -> None:
+    await check(drill, seed, record)
 
 
 @needs("redis-server", "java", "mvn")
 @pytest.mark.parametrize("drill", drills(Kind.REDIS_CASSANDRA))
-async def test_redis_and_cassandra(drill: Drill, seed: int, cassandra_ring: Ring) -> None:
+async def test_redis_and_cassandra(drill: Drill, seed: int, record: Record, cassandra_ring: Ring) -> None:
     try:
-        await check(drill, seed, cassandra_ring)
+        await check(drill, seed, record, cassandra_ring)
     finally:
         cassandra_ring.nodes[0].resume()
     assert runs(cassandra_ring.nodes[0].pid)

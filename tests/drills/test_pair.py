@@ -17,8 +17,8 @@ BY_FAULT = {drill.nemesis: replace(drill, load=replace(drill.load, drain_s_max=5
 
 
 @pytest.mark.parametrize("drill", drills(Kind.PAIR))
-async def test_pair(drill, seed):
-    await check(drill, seed)
+async def test_pair(drill, seed, record):
+    await check(drill, seed, record)
 
 
 @pytest.mark.extended

@@ -4,17 +4,21 @@ from __future__ import annotations
 
 import dataclasses
 import json
+import re
+import shutil
 from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 
+import cqs
 from tests.drills.datacenter_faults import ALONE
 from tests.drills.drills import DRILLS, Drill
 from tests.drills.faults import nothing
 from tests.drills.load import Run
 from tests.drills.place import Kind
-from tests.drills.report import DOCS, MANUAL, Row, insert_totals, keep, page
+from tests.drills.report import MANUAL, Row, commit_here, insert_totals, keep, list_stale, page, read_rows
 from tests.drills.result import LOST_IN_POPS, Result
 from tests.drills.verdict import Cause, Verdict
 
@@ -22,6 +26,7 @@ ROW = Row(
     name=DRILLS[1].name, place="here", is_long=False, messages=2_000, seed=7, load="light", acknowledged=1_999, lost=0,
     duplicated=3, allowed=4, causes={"copy": 2, "delete": 1}, recovered=1, resurrected=0, stuck=0, out_of_order=0,
     p50_ms=1.5, p99_ms=20.0, recovery_s=0.25, failed_calls=5, faults=1, command="python -m tests.drills",
+    version=cqs.__version__, processor="Z80",
 )  # fmt: skip
 
 
@@ -33,7 +38,7 @@ def test_last_figures_of_each_drill_are_kept_in_order(tmp_path: Path) -> None:
         keep(row, tmp_path)
 
     text = (tmp_path / "drills.md").read_text()
-    assert [row["seed"] for row in json.loads((tmp_path / "drills.json").read_text()).values()] == [8, 7, 7]
+    assert [row["seed"] for row in json.loads((tmp_path / "drills.json").read_text()).values()] == [8, 7]
     assert text.splitlines()[-4:-2] == [
         f"|{other.name} (short)|passed|1,999|0||3/4|0|20|0.2|",
         f"|{ROW.name}|passed|1,999|0||3/4|0|20|0.2|",
@@ -55,11 +60,59 @@ def test_figures_of_a_drill_that_is_no_more_are_dropped(tmp_path: Path) -> None:
     assert json.loads((tmp_path / "drills.json").read_text()) == {}
 
 
-def test_long_version_does_not_hide_a_failed_short_one() -> None:
-    text = page([dataclasses.replace(ROW, broken=["1 stuck, at most 0"]), dataclasses.replace(ROW, is_long=True)])
+@pytest.mark.parametrize("is_long", [False, True])
+def test_failure_stays_until_the_version_that_failed_has_passed(is_long: bool, tmp_path: Path) -> None:
+    passed = dataclasses.replace(ROW, is_long=is_long)
+    failed = dataclasses.replace(passed, broken=["1 stuck, at most 0"])
+    keep(failed, tmp_path)
 
-    assert f"|{ROW.name} (short)|FAILED: 1 stuck, at most 0|" in text
-    assert f"|{ROW.name}|passed|" in text
+    keep(dataclasses.replace(ROW, is_long=not is_long), tmp_path)
+    assert read_rows(tmp_path) == [failed]
+
+    keep(passed, tmp_path)
+    assert read_rows(tmp_path) == [passed]
+
+
+def test_rows_of_another_version_are_dropped(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    keep(ROW, tmp_path)
+    monkeypatch.setattr(cqs, "__version__", "99.0.0")
+    new = dataclasses.replace(ROW, name=DRILLS[0].name, version="99.0.0")
+
+    keep(new, tmp_path)
+    keep(ROW, tmp_path)
+
+    assert read_rows(tmp_path) == [new]
+
+
+def test_rows_that_are_kept_at_once_all_reach_the_manual(tmp_path: Path) -> None:
+    shutil.copy(MANUAL, tmp_path)
+    rows = [dataclasses.replace(ROW, name=drill.name, processor=f"Z{at % 2}") for at, drill in enumerate(DRILLS[:8])]
+
+    with ThreadPoolExecutor(len(rows)) as threads:
+        list(threads.map(keep, rows, [tmp_path] * len(rows)))
+
+    said = f"CQS {cqs.__version__} ran 8 of the {len(DRILLS)} drills, in the short version, on Z0 and Z1."
+    assert read_rows(tmp_path) == rows
+    assert said in (tmp_path / MANUAL.name).read_text()
+
+
+@pytest.mark.parametrize(("change", "problem"), [
+    ({}, ""), ({"version": "0.1.0"}, "another version"), ({"name": "gone"}, "no longer exist"),
+    ({"name": DRILLS[1].name}, "have no run"), ({"broken": ["1 lost"]}, "failed"),
+    ({"commit": "0123abcde+"}, "not in this branch"), ({"acknowledged": 5}, "not that of drills.json"),
+])  # fmt: skip
+def test_what_is_stale_or_missing_is_listed(change: dict[str, object], problem: str, tmp_path: Path) -> None:
+    if not (commit := commit_here().removesuffix("+")):
+        pytest.skip("this is no Git repository")
+    row = dataclasses.replace(ROW, commit=commit, place=str(Kind.PAIR))
+    rows = [dataclasses.replace(row, name=drill.name) for drill in DRILLS if not drill.is_apart]
+    (tmp_path / MANUAL.name).write_text(insert_totals(MANUAL.read_text(), rows))
+    rows[0] = dataclasses.replace(rows[0], **change)
+    (tmp_path / "drills.json").write_text(json.dumps(dict(enumerate(map(dataclasses.asdict, rows)))))
+
+    stale = list_stale(tmp_path)
+
+    assert any(problem in one for one in stale) if problem else stale == []
 
 
 def test_page_counts_what_interrupted_pops_took_apart_from_losses() -> None:
@@ -73,10 +126,10 @@ def test_page_says_which_drills_have_no_figures() -> None:
 
 
 def test_page_is_current() -> None:
-    rows = [Row(**figures) for figures in json.loads((DOCS / "drills.json").read_text()).values()]
+    """A new drill changes the table's first sentence at the next run."""
     text = MANUAL.read_text()
 
-    assert text.startswith(insert_totals(text, rows).partition("Not run: ")[0].rstrip())
+    assert re.sub(r"of the \d+ drills", f"of the {len(DRILLS)} drills", text) == insert_totals(text, read_rows())
 
 
 def test_manual_adds_up_a_set_up_and_names_a_failure() -> None:

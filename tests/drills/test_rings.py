@@ -7,7 +7,7 @@ import random
 
 import pytest
 
-from tests.drills.checking import TIMEOUT_S, Rings, check_on, drills
+from tests.drills.checking import TIMEOUT_S, Record, Rings, check_on, drills
 from tests.drills.drills import Drill
 from tests.drills.place import Kind, Place
 from tests.needs import needs
@@ -17,8 +17,8 @@ pytestmark = pytest.mark.timeout(TIMEOUT_S)
 
 @needs("redis-server", "java", "mvn")
 @pytest.mark.parametrize("drill", drills(Kind.RING))
-async def test_ring_of_three(drill: Drill, seed: int, rings: Rings) -> None:
-    await check_on(drill, seed, rings)
+async def test_ring_of_three(drill: Drill, seed: int, record: Record, rings: Rings) -> None:
+    await check_on(drill, seed, record, rings)
 
 
 @pytest.mark.extended

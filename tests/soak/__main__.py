@@ -15,7 +15,6 @@ import sys
 import time
 from pathlib import Path
 
-from benchmarks import chart
 from benchmarks.running import stop_on_signals
 from deploy.cluster.guardrails import LOGIN_FLAGS, describe_complaints
 from tests.cassandra_server import Ring, Tuning
@@ -23,14 +22,14 @@ from tests.drills.drills import Drill
 from tests.drills.faults import nothing
 from tests.drills.history import BATCH
 from tests.drills.place import RING_OF, Kind
-from tests.drills.report import DOCS
 from tests.drills.result import Result
 from tests.drills.verdict import judge
+from tests.soak import plot
 from tests.soak.figures import build_panels, describe_growth
 from tests.soak.load import SoakLoad, SoakRun
 from tests.soak.soak import Soak, SoakPlace
 
-SAMPLES, TICKS = 180, 9
+SAMPLES = 180
 OVERTIME_S = 1_200
 """A cluster that needs so much longer than planned has not kept up."""
 RULES = Drill("soak", Kind.RING, nothing, duplicates_each=8 * BATCH, nodes=2, servers=2, settle_s=60.0)
@@ -55,7 +54,7 @@ async def perform(ring: Ring, options: argparse.Namespace) -> list[str]:
             run.history.write(options.output / "history.jsonl")
             if len(soak.samples) > 1:
                 panels = build_panels(soak.samples, run.history)
-                options.plot.write_text(chart.draw_lines(panels, step_s, 60 * max(1, options.minutes // TICKS)))
+                plot.write(panels, step_s, options)
                 print(*describe_growth(panels), f"plot: {options.plot}", sep="\n")
     result = Result(RULES, True, options.seed, run, judge(run.history, RULES.settle_s), time.monotonic() - began_s)
     print(result, flush=True)
@@ -86,9 +85,7 @@ def _parse_arguments() -> argparse.Namespace:
     parser.add_argument("--minutes", type=int, default=45, help="of load (default: 45)")
     parser.add_argument("--rate", type=int, default=100, help="messages a second (default: 100)")
     parser.add_argument("--seed", type=int, default=1)
-    parser.add_argument(
-        "--plot", type=Path, default=DOCS.parent / "images" / "soak.svg", help="default: docs/images/soak.svg"
-    )
+    parser.add_argument("--plot", type=Path, default=plot.IN_MANUAL, help="default: the manual's, docs/images/soak.svg")
     parser.add_argument("--output", type=Path, default=Path("build/soak"), help="logs and audit (default: build/soak)")
     parser.add_argument("settings", nargs="*", help="after --: arguments of cqs serve")
     options = parser.parse_args()
@@ -110,6 +107,7 @@ def main() -> int:
                 (options.output / f"cassandra-{node.address}.log").write_text(node.read_log())
         if warnings := ring.read_warnings():
             wrong.append(describe_complaints(warnings))
+    plot.add_verdict(options.plot, is_passed=not wrong)
     print(*(f"WRONG: {problem}" for problem in wrong), "the soak failed" if wrong else "the soak passed", sep="\n")
     return int(bool(wrong))
 

@@ -1,6 +1,6 @@
 """The soak of a pair: a long mixed load with takeovers, judged as a drill.
 
-python -m tests.soak.pair --minutes 5 --plot build/soak-pair.svg
+python -m tests.soak.pair --minutes 5
 
 Neither server is restarted, since that would hide what it keeps from one term to the next.
 """
@@ -30,12 +30,12 @@ from tests.drills.load import Run
 from tests.drills.memory import resident_bytes
 from tests.drills.pair import PairPlace
 from tests.drills.place import Kind, Place
-from tests.drills.report import DOCS
 from tests.drills.result import perform
+from tests.soak import plot
 from tests.soak.figures import build_latency_panel, describe_growth, find_silences
 from tests.soak.load import SoakLoad, SoakRun
 
-SAMPLES, TICKS, OVERTIME_S = 180, 9, 1_200
+SAMPLES, OVERTIME_S = 180, 1_200
 FAULTY = (0.35, 0.7)
 FAULTS = (pair_faults.promoted, pair_faults.paused, pair_faults.cut_off, pair_faults.answer_lost, pair_faults.paused)
 _SIZES = "SELECT pg_total_relation_size('cqs.messages'), pg_total_relation_size('cqs.claims')"
@@ -102,7 +102,7 @@ class PairSoak:
             chart.Panel("tables with their indexes, MB", {"messages": messages, "dedup. ids": claims}),
             chart.Panel("messages waiting", {"all queues": backlog}),
         ]
-        self.options.plot.write_text(chart.draw_lines(panels, self._step_s, 60 * max(1, self.options.minutes // TICKS)))
+        plot.write(panels, self._step_s, self.options)
         print(*describe_growth(panels), f"plot: {self.options.plot}", sep="\n", flush=True)
 
 
@@ -113,9 +113,7 @@ def _parse_arguments() -> argparse.Namespace:
     parser.add_argument("--minutes", type=int, default=30, help="of load (default: 30)")
     parser.add_argument("--rate", type=int, default=150, help="messages a second (default: 150)")
     parser.add_argument("--seed", type=int, default=1)
-    parser.add_argument(
-        "--plot", type=Path, default=DOCS.parent / "images" / "soak-pair.svg", help="default: docs/images/soak-pair.svg"
-    )
+    parser.add_argument("--plot", type=Path, default=Path("build/soak-pair.svg"), help="default: build/soak-pair.svg")
     parser.add_argument("--output", type=Path, default=Path("build/soak-pair"), help="logs (default: build/soak-pair)")
     parser.add_argument("settings", nargs="*", help="after --: arguments of cqs serve")
     options = parser.parse_args()
@@ -135,6 +133,7 @@ def main() -> int:
     result = asyncio.run(asyncio.wait_for(perform(drill, options.seed, run_type=SoakRun), seconds + OVERTIME_S))
     result.history.write(options.output / "history.jsonl")
     wrong = replace(result, is_long=True).wrong
+    plot.add_verdict(options.plot, is_passed=not wrong)
     print(result, *(f"WRONG: {problem}" for problem in wrong), f"the soak {'failed' if wrong else 'passed'}", sep="\n")
     return int(bool(wrong))
 

@@ -13,7 +13,9 @@ import yaml
 
 from tests import results
 from tests.__main__ import main
+from tests.drills.report import MANUAL
 from tests.parts import PARTS, find_part
+from tests.soak.plot import IN_MANUAL
 from tests.tiers import MAIN_JOBS, TIERS
 from tests.waiting import wait_until
 
@@ -181,6 +183,37 @@ def test_the_times_count_the_tests_only_if_both_tiers_ran_in_this_run_of_ci(runn
     assert runner.run("--times", "0") == (0, "10 passed, 0 failed")
     assert re.findall(r"aim: (\d+) min", runner.printed) == ["8", "20"]
     assert runner.run("--times", str(2**40)) == (0, "The run is incomplete.")
+
+
+def test_only_a_run_of_parts_records_drills_and_it_writes_their_table_even_if_interrupted(runner, monkeypatch):
+    published, folder = [], results.RECORD.with_name("drill-records") / "drills-pair"
+    monkeypatch.setattr("tests.drills.recording.publish", published.append)
+    folder.mkdir(parents=True)
+    for arguments in ([], ["--slow"], ["--all", "tests/drills"]):
+        runner.run(*arguments)
+        assert not published and "--record-drills" not in str(runner.started)
+    runner.interrupted = {f"--record-drills={folder}"}
+
+    assert (runner.run("--all")[0], published) == (130, [folder])
+
+
+def test_the_figures_that_a_run_writes_are_no_other_commit(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    written = [one.relative_to(ROOT) for one in (MANUAL, MANUAL.with_name("drills.json"), IN_MANUAL)]
+    for path in (*written, Path("code.py")):
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text("old")
+    subprocess.run(
+        "git init -q && git add . && git -c user.name=a -c user.email=a commit -qm a", shell=True, check=True
+    )
+    clean = results.describe_commit()
+
+    for path in written:
+        path.write_text("new")
+    assert results.describe_commit() == clean != ""
+
+    Path("code.py").write_text("new")
+    assert results.describe_commit().startswith(f"{clean}+")
 
 
 def test_a_change_of_a_file_that_git_does_not_track_is_another_commit(tmp_path, monkeypatch):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import shutil
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
@@ -12,7 +11,8 @@ import boto3
 from botocore.config import Config
 
 from tests.console.hostile import PLAIN_TEXTS
-from tests.drills.report import DOCS
+from tests.drills.report import keep
+from tests.drills.test_report import ROW
 
 ACCOUNT = "000000000000"
 
@@ -80,7 +80,7 @@ def fill(url: str, folder: Path) -> None:
     (reports / "report.json").write_text(
         json.dumps({"title": "nightly", "verdict": {"state": "proven", "lost": 0}, "totals": {"acknowledged": 1_000}})
     )
-    shutil.copy(DOCS / "drills.json", reports)
+    keep(ROW, reports)
     (reports / "audit.md").write_text("# Audit\n\n0 lost, 0 twice.\n")
 
 
