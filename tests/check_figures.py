@@ -9,6 +9,8 @@ from pathlib import Path
 
 import cqs
 from benchmarks import results
+from tests.drills import report
+from tests.soak import plot
 
 ROOT = Path(__file__).parents[1]
 
@@ -46,4 +48,4 @@ def _name_command(name: str) -> str:
 
 
 if __name__ == "__main__":
-    sys.exit("\n".join(list_stale_benchmarks(ROOT, cqs.__version__)) or 0)
+    sys.exit("\n".join([*list_stale_benchmarks(ROOT, cqs.__version__), *report.list_stale(), *plot.list_stale()]) or 0)

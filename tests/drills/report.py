@@ -174,12 +174,8 @@ def list_stale(folder: Path = DOCS) -> list[str]:
 
 
 def _is_unknown(commit: str) -> bool:
-    """A shallow clone can only tell whether the tree had changes."""
-    if not commit or commit.endswith("+"):
-        return True
-    return _git("rev-parse", "--is-shallow-repository") == "false" and not (
-        _git("merge-base", commit, "HEAD").startswith(commit)
-    )
+    """Returns whether the commit is missing from the history of HEAD, or the tree had changes."""
+    return not commit or commit.endswith("+") or not _git("merge-base", commit, "HEAD").startswith(commit)
 
 
 def insert_totals(text: str, rows: list[Row]) -> str:
