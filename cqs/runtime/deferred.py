@@ -1,8 +1,8 @@
 """Speeds up a server's start by importing later the parts that no simple SQS call needs: everything that uses aiohttp,
 Jinja or Prometheus's client. They are imported in a thread, so the queues are served meanwhile.
 
-The probes wait for them, so a damaged installation is never ready. A pair, a node with several workers, and a server
-that could run out of files import everything first.
+A cluster node's probes wait for them, so a damaged installation halts a rolling update. One server is ready without
+them. A pair, a node with several workers, and a server that could run out of files import everything first.
 """
 
 from __future__ import annotations
