@@ -46,7 +46,7 @@ def at_of_ms(ms: int) -> int:
 
 
 def write_timestamp(address: int) -> int:
-    """Returns the insert's timestamp; the delete's is one more."""
+    """Returns the insert's timestamp; a delete's is higher."""
     return ids.ms_of(address) * 1_000
 
 

@@ -9,7 +9,7 @@ neighbours are not affected.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Awaitable, Sequence
 
 import structlog
 
@@ -33,7 +33,7 @@ from cqs.store.cassandra.driver.connect import PLAIN
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.low_water import LATE_MS, LowWaterMarks
 from cqs.store.cassandra.statements import UNSET, Row, Statement, Write
-from cqs.store.cassandra.write_batcher import WriteBatcher, together
+from cqs.store.cassandra.write_batcher import STATEMENT_WEIGHT, WriteBatcher, together
 from cqs.store.damage import Damage
 from cqs.store.interface import LATE_MS_MAX, Stored
 
@@ -42,10 +42,10 @@ LANE_MS = 32
 DELETE_AGE_MS_MAX = 60_000
 """The maximum age of a delete's timestamp. A ring may refuse old timestamps, and any after the insert's has the same
 effect."""
+DELETE_KEYS_MAX = 10
+"""The most messages that one statement deletes. A ring that limits an IN to fewer also refuses the read of a
+receive."""
 _log = structlog.get_logger("cqs.store")
-
-_META_AND_BODY = slice(9, 11)
-"""Their place among the values of an insert."""
 
 
 class Messages:
@@ -71,8 +71,9 @@ class Messages:
         for message in messages:
             row = ids.row_of(message.address)
             lane, weight = writes.setdefault(row, []), weights.setdefault(row, [])
-            lane.append(_insert(storage_id, row, message, now_ms))
-            weight.append(cql.count_bytes(lane[-1].values[_META_AND_BODY]))
+            insert, size = _insert(storage_id, row, message, now_ms)
+            lane.append(insert)
+            weight.append(size)
             if confirmed_s:
                 place = (storage_id, row, *split_address(message.address))
                 lane.append(Write(cql.INSERT_CONFIRMATION, (*place, write_timestamp(message.address), confirmed_s)))
@@ -86,15 +87,22 @@ class Messages:
         """Deletes the messages, and returns once that is durable. `is_rollback`: as if they had never been stored, even
         if they arrive later."""
         stamp_min = (self._clock.now_ms() - DELETE_AGE_MS_MAX) * 1_000
+        by_tail: dict[int, list[int]] = {}
+        for address in addresses:
+            by_tail.setdefault(ids.tail_of(address), []).append(address)
         writes: dict[int, list[Write]] = {}
-        for row, some in by_row(addresses).items():
-            lane = writes[row] = []
-            for address in some:
-                values = (max(write_timestamp(address) + 1, stamp_min), storage_id, row, *split_address(address))
-                lane.append(Write(cql.DELETE_MESSAGE, values))
-                if is_rollback:
-                    lane.append(Write(cql.DELETE_CONFIRMATION, values))
-        await self._write(storage_id, writes, {})
+        weights: dict[int, list[int]] = {}
+        for alike in by_tail.values():
+            row, incarnation = ids.row_of(alike[0]), alike[0] & INCARNATION_MASK
+            stamp = max(write_timestamp(max(alike)) + 1, stamp_min)
+            lane, weight = writes.setdefault(row, []), weights.setdefault(row, [])
+            for ats in cql.split_keys(list(map(ids.key_of, alike)), DELETE_KEYS_MAX):
+                lane.append(Write(cql.DELETE_MESSAGE, (stamp, storage_id, row, ats, incarnation)))
+                weight.append(STATEMENT_WEIGHT * (len(ats) - 1))
+                for at in ats if is_rollback else ():
+                    lane.append(Write(cql.DELETE_CONFIRMATION, (stamp, storage_id, row, at, incarnation)))
+                    weight.append(0)
+        await self._write(storage_id, writes, weights)
 
     async def confirm(self, storage_id: int, addresses: Sequence[int], kept_s: int) -> None:
         """Durably records that the messages were stored. It has no effect on one that was deleted as a rollback."""
@@ -110,10 +118,10 @@ class Messages:
         }
         await self._write(storage_id, writes, {})
 
-    async def _write(self, storage_id: int, writes: dict[int, list[Write]], weights: dict[int, list[int]]) -> None:
+    def _write(self, storage_id: int, writes: dict[int, list[Write]], weights: dict[int, list[int]]) -> Awaitable[None]:
         turn, write = self._clock.now_ms() // LANE_MS, self._partitions.write
         lanes = [write((storage_id, row, turn), lane, weights.get(row, ())) for row, lane in writes.items()]
-        await (lanes[0] if len(lanes) == 1 else together(lanes))
+        return lanes[0] if len(lanes) == 1 else together(lanes)
 
     async def read(self, storage_id: int, addresses: Sequence[int], profile: str = PLAIN) -> list[Message]:
         """Returns the messages that exist, in the requested order."""
@@ -163,7 +171,8 @@ def to_stored(address: int, columns: Row) -> Stored:
     return Stored(address, sent_ms, visible_ms or 0, group, sequence or 0, None)
 
 
-def _insert(storage_id: int, row: int, message: Message, now_ms: int) -> Write:
+def _insert(storage_id: int, row: int, message: Message, now_ms: int) -> tuple[Write, int]:
+    """Returns the message's insert, and the bytes of its contents."""
     try:
         # A node of any version may store a FIFO or keyed message again, and must write the same bytes.
         call = None if message.sequence and unpack_digest(message.sequence) else message.invocation
@@ -186,7 +195,7 @@ def _insert(storage_id: int, row: int, message: Message, now_ms: int) -> Write:
         write_timestamp(address),
         remaining_ttl_s(address, now_ms),
     )
-    return Write(cql.INSERT_MESSAGE, values)
+    return Write(cql.INSERT_MESSAGE, values), len(body) + len(meta or b"")
 
 
 def _decode(storage_id: int, address: int, columns: Row, damage: Damage) -> Message | None:

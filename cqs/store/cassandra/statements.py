@@ -23,11 +23,12 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Any, NamedTuple, TypeVar
 
+import msgspec
 from cassandra.query import UNSET_VALUE
 
 UNSET: object = UNSET_VALUE
 PARTITION_KEYS_MAX, CLUSTERING_KEYS_MAX = 20, 25
-"""The most keys in one SELECT. These are the usual values of the guardrails partition_keys_in_select and
+"""The most keys in one statement. These are the usual values of the guardrails partition_keys_in_select and
 in_select_cartesian_product."""
 _Key = TypeVar("_Key")
 _TABLE = re.compile(r"\b(FROM|INTO|UPDATE) (\w+)\b(?!\.)")
@@ -70,7 +71,7 @@ INSERT_MESSAGE = _write(
     " meta, body) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?) USING TIMESTAMP ? AND TTL ?"
 )
 DELETE_MESSAGE = _write(
-    "DELETE FROM messages USING TIMESTAMP ? WHERE queue_id = ? AND row = ? AND at = ? AND incarnation = ?"
+    "DELETE FROM messages USING TIMESTAMP ? WHERE queue_id = ? AND row = ? AND at IN ? AND incarnation = ?"
 )
 READ_MESSAGES = _read(
     "SELECT at, incarnation, sent_ms, visible_ms, message_group, sequence, checksum, meta, body FROM messages"
@@ -361,7 +362,7 @@ def count_bytes(values: Iterable[object]) -> int:
     return sum([len(value) for value in values if type(value) is bytes])
 
 
-class Write(NamedTuple):
+class Write(msgspec.Struct, frozen=True, gc=False):
     """Holds a statement and its values."""
 
     statement: Statement

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import asynccontextmanager, suppress
+from contextlib import suppress
 
 from cqs import ids
 from cqs.clock import Clock
@@ -139,23 +139,26 @@ class CassandraStore:
         if not queue.settings.is_fifo:
             await self.messages.append(queue.storage_id, messages)
             return
-        async with self._confirming([message.address for message in messages]) as confirmed_s:
-            await self.messages.append(queue.storage_id, messages, confirmed_s=confirmed_s)
+        addresses = [message.address for message in messages]
+        await self._confirm_by(
+            addresses, lambda kept_s: self.messages.append(queue.storage_id, messages, confirmed_s=kept_s)
+        )
 
     async def confirm(self, queue: Queue, addresses: Sequence[int]) -> None:
-        self._check_open()
-        async with self._confirming(addresses) as confirmed_s:
-            if not confirmed_s:  # Without a TTL they would stay for ever.
+        def write(kept_s: int) -> Awaitable[None]:
+            if not kept_s:  # Without a TTL they would stay for ever.
                 raise StoreUnavailable(
                     "The call took so long that the deduplication window ended before its ids were recorded."
                 )
-            await self.messages.confirm(queue.storage_id, addresses, confirmed_s)
+            return self.messages.confirm(queue.storage_id, addresses, kept_s)
 
-    @asynccontextmanager
-    async def _confirming(self, addresses: Sequence[int]) -> AsyncIterator[int]:
-        """Surrounds the write of confirmations, and yields for how many seconds to keep them."""
+        self._check_open()
+        await self._confirm_by(addresses, write)
+
+    async def _confirm_by(self, addresses: Sequence[int], write: Callable[[int], Awaitable[None]]) -> None:
+        """Confirms the claims of these messages. `write` stores the confirmations, given for how many seconds."""
         try:
-            yield self._claims.begin_append(addresses)
+            await write(self._claims.begin_append(addresses))
             with after_a_write(_IN_PART):
                 await self._claims.end_append(addresses)
         except BaseException:

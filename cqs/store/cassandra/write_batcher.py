@@ -21,7 +21,8 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Hashable, Iterable, Sequence
-from typing import NamedTuple
+
+import msgspec
 
 from cqs.errors import OutcomeUnknown, StoreBehind, StoreUnavailable
 from cqs.store.cassandra.driver.budget import ByteBudget
@@ -45,23 +46,20 @@ STATEMENT_WEIGHT = 128
 _TOO_SLOW = "Cassandra is too slow. Nothing was written."
 
 
-class _Key(NamedTuple):
+class _Key(msgspec.Struct, frozen=True, gc=False):
     """Identifies a lane: the line of small, or of large, writes that wait for one partition."""
 
     partition: tuple[Hashable, ...]
     is_large: bool
 
 
-class _Entry:
+class _Entry(msgspec.Struct):
     """Holds the statements of one caller, sent together."""
 
-    __slots__ = ("entered_s", "future", "weight", "writes")
-
-    def __init__(self, writes: Sequence[Write], weight: int, future: asyncio.Future[None], entered_s: float) -> None:
-        self.writes = writes
-        self.weight = weight
-        self.future = future
-        self.entered_s = entered_s
+    writes: Sequence[Write]
+    weight: int
+    future: asyncio.Future[None]
+    entered_s: float
 
 
 class WriteBatcher:

@@ -10,6 +10,7 @@ from typing import Any, cast
 import pytest
 from cassandra import ConsistencyLevel
 from cassandra.connection import ConnectionShutdown
+from cassandra.cqltypes import LongType
 from cassandra.protocol import (
     OverloadedErrorMessage,
     PreparedQueryNotFound,
@@ -74,7 +75,7 @@ class Replica:
 
 
 def direct_writer_of(*replicas: Replica, suspects: Iterable[Replica] = ()) -> DirectWriter:
-    column = SimpleNamespace(type=SimpleNamespace(typename="bigint"))
+    column = SimpleNamespace(type=LongType)
     prepared = SimpleNamespace(query_id=b"id", column_metadata=[column] * 2, routing_key_indexes=[0, 1])
     cluster = SimpleNamespace(
         metadata=SimpleNamespace(get_replicas=lambda *_: replicas),
@@ -232,4 +233,4 @@ class TestOnARealNode(OnCassandra):
         monkeypatch.setattr(session._direct_writer, "write", write)
 
         with pytest.raises(told):
-            await session.write([Write(cql.DELETE_MESSAGE, (1, 1, 1, None, None))])
+            await session.write([Write(cql.DELETE_MESSAGE, (1, 1, 1, [1], None))])

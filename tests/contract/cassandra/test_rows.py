@@ -119,6 +119,21 @@ class TestBatches(OnCassandra):
         assert store.partitions.batches == 20
         assert await held(store, queue) == addresses_of(messages)
 
+    async def test_a_delete_spares_the_messages_of_other_processes_with_the_same_times(
+        self, store: CassandraStore, queue: Queue, make: Maker, clock: ManualClock
+    ) -> None:
+        first = make.address()
+        mine = [make.message(address=first + ids.pack(step << ids.COUNTER_BITS, 0)) for step in range(25)]
+        theirs = [make.message(address=one.address ^ 1) for one in mine]
+        clock.advance_ms(25)
+        await store.append(queue, [*mine, *theirs])
+        before = store.partitions.statements
+
+        await store.delete(queue, addresses_of([*mine[:0:-1], theirs[0]]))
+
+        assert sorted(await held(store, queue)) == addresses_of([mine[0], *theirs[1:]])
+        assert store.partitions.statements - before == 4
+
     async def test_rows_are_written_and_read_side_by_side(
         self, store: CassandraStore, queue: Queue, make: Maker
     ) -> None:

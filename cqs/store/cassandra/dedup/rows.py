@@ -16,6 +16,8 @@ from collections.abc import Sequence
 from enum import Enum
 from typing import NamedTuple
 
+import msgspec
+
 from cqs import ids
 from cqs.queue import Queue
 from cqs.store.cassandra import statements as cql
@@ -43,7 +45,7 @@ class Found(NamedTuple):
     expires_ms: int
 
 
-class Take(NamedTuple):
+class Take(msgspec.Struct, frozen=True, gc=False):
     """Describes a claim that is about to be written. `old` is the claim that it replaces."""
 
     request: Wanted

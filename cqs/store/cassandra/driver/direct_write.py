@@ -30,8 +30,9 @@ import struct
 from collections.abc import Callable, Mapping, Sequence, Set
 from enum import Enum
 from functools import partial
-from typing import Any, BinaryIO, NamedTuple
+from typing import Any, BinaryIO
 
+import msgspec
 from cassandra.protocol import ErrorMessage, PreparedQueryNotFound, ResultMessage
 
 from cqs.store.cassandra import statements
@@ -46,6 +47,7 @@ _UNLOGGED = _PREPARED = b"\x01"
 _HAS_VALUES, _HAS_TIMESTAMP = 0x01, 0x20
 _short, _int, _long = struct.Struct(">H").pack, struct.Struct(">i").pack, struct.Struct(">q").pack
 _options = struct.Struct(">HB").pack
+_bigint = partial(struct.Struct(">iq").pack, 8)
 _NULL, _UNSET = _int(-1), _int(-2)
 
 
@@ -53,10 +55,15 @@ def _blob(value: bytes) -> bytes:
     return _int(len(value)) + value
 
 
+def _bigints(values: Sequence[int]) -> bytes:
+    return _blob(_int(len(values)) + b"".join(map(_bigint, values)))
+
+
 _PACKS: dict[str, Callable[[Any], bytes]] = {
     "smallint": partial(struct.Struct(">ih").pack, 2),
     "int": partial(struct.Struct(">ii").pack, 4),
-    "bigint": partial(struct.Struct(">iq").pack, 8),
+    "bigint": _bigint,
+    "list<bigint>": _bigints,
     "blob": _blob,
     "varchar": lambda text: _blob(text.encode()),
 }
@@ -65,7 +72,7 @@ Unpackable = (struct.error, TypeError, ValueError, AttributeError)
 """What is raised for values that do not fit their columns."""
 
 
-class Request(NamedTuple):
+class Request(msgspec.Struct, frozen=True, gc=False):
     """Holds a request without its frame's header, in the form that the driver's connections send."""
 
     opcode: int
@@ -87,16 +94,17 @@ class Packer:
         """`prepared`: the driver's PreparedStatement, with a partition key of several columns. Raises KeyError for a
         column type that is not known here."""
         self.id: bytes = _short(len(prepared.query_id)) + prepared.query_id
-        self._packs = [_PACKS[column.type.typename] for column in prepared.column_metadata]
+        types = [column.type.cql_parameterized_type() for column in prepared.column_metadata]
+        self._packs = [_PACKS[name] for name in types]
         self._count = _short(len(self._packs))
         self._key_places: Sequence[int] = prepared.routing_key_indexes
         assert len(self._key_places) > 1
-        codes = [_INTEGERS.get(column.type.typename, "") for column in prepared.column_metadata]
+        codes = [_INTEGERS.get(name, "") for name in types]
         self._pack_integers = struct.Struct(">i" + "i".join(codes)).pack if all(codes) else None
         self._sizes: list[object] = [word for code in codes for word in (struct.calcsize(">" + code), None)]
 
     def values(self, values: Sequence[object]) -> bytes:
-        """Returns the bound values as the protocol encodes them. Those of leases and deletes are packed at once."""
+        """Returns the bound values as the protocol encodes them. Integers alone, as of leases, are packed at once."""
         if self._pack_integers is not None:
             words = self._sizes.copy()
             words[1::2] = values
@@ -174,7 +182,7 @@ class DirectWriter:
         cluster = self._session.cluster
         consistency, now_us = cluster.profile_manager.profiles[profile].consistency_level, cluster.timestamp_generator()
         try:
-            packed = [(self._packers[statement], values) for statement, values in writes]
+            packed = [(self._packers[one.statement], one.values) for one in writes]
             request = build_request(packed, consistency, now_us)
             partition_key = packed[0][0].partition_key(packed[0][1])
         except (KeyError, *Unpackable):

@@ -228,7 +228,9 @@ class Session(ClusterConnection):
     async def write_everywhere(self, write: Write) -> None:
         """Makes a write that is durable in every data centre when it returns."""
         self._admit([write])
-        await self._call(Kind.WRITE, write.statement, partial(self._bound, *write), EVERYWHERE, tries=1)
+        await self._call(
+            Kind.WRITE, write.statement, partial(self._bound, write.statement, write.values), EVERYWHERE, tries=1
+        )
 
     @property
     def may_decide_alone(self) -> bool:
@@ -272,12 +274,12 @@ class Session(ClusterConnection):
 
     def _joined(self, writes: Sequence[Write], *, is_idempotent: bool) -> Any:
         if len(writes) == 1:
-            return self._bound(*writes[0])
+            return self._bound(writes[0].statement, writes[0].values)
         self._opened()
         batch = BatchStatement(BatchType.UNLOGGED)
         batch.is_idempotent = is_idempotent
-        for statement, values in writes:
-            batch.add(self._prepared[statement], values)
+        for write in writes:
+            batch.add(self._prepared[write.statement], write.values)
         return batch
 
     async def _call(

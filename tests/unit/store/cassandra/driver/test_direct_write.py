@@ -53,6 +53,17 @@ def test_a_write_of_integers_alone_is_the_drivers(values: tuple[Any, ...]) -> No
     assert frame_of(build_request([(Packer(prepared), values[:3])], QUORUM, NOW_US)) == frame_of(theirs)
 
 
+@given(st.lists(signed(64)))
+def test_a_write_with_a_list_is_the_drivers(keys: list[int]) -> None:
+    listed = ColumnMetadata("cqs", "messages", "in(at)", cqltypes.ListType.apply_parameters([cqltypes.LongType]))
+    prepared = PreparedStatement([*COLUMNS[:3], listed], b"i" * 16, [0, 2], "", "cqs", PROTOCOL_VERSION, [], None)
+    values = (1, 2, 3, keys)
+
+    theirs = ExecuteMessage(prepared.query_id, prepared.bind(values).values, QUORUM, timestamp=NOW_US)
+
+    assert frame_of(build_request([(Packer(prepared), values)], QUORUM, NOW_US)) == frame_of(theirs)
+
+
 @given(st.lists(rows, min_size=2, max_size=5))
 def test_a_batch_is_the_drivers(batch: list[tuple[Any, ...]]) -> None:
     queries = [(True, PREPARED.query_id, PREPARED.bind(values).values) for values in batch]
