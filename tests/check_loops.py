@@ -55,7 +55,6 @@ EXEMPT = {
     "cqs/api/forwarding/relay.py:_tick",
     "cqs/api/parking.py:_schedule_sweep",
     "cqs/cache/redis/connection.py:_watch",
-    "cqs/cache/redis/connection.py:_write",
     "cqs/store/sqlite/executors.py:__init__",
     "cqs/util/fair_semaphore.py:_keep_ticking",
     "cqs/util/resolver.py:_begin",

@@ -82,10 +82,8 @@ class Connection:
         self._on_push = on_push
         self._driver: Driver | None = None
         self._is_ready = self._is_closed = self._is_watching = False
-        self._tasks: list[asyncio.Task[None]] = []
+        self._reading: asyncio.Task[None] | None = None
         self._out: list[bytes] = []
-        self._has_output: asyncio.Future[None] | None = None
-        """What the writing task waits for, while it waits."""
         self._pending: deque[asyncio.Future[Reply]] = deque()
         self._silent_checks = 0
         self._runner: asyncio.Task[None] | None = None
@@ -163,8 +161,8 @@ class Connection:
             raise NoRoom(f"Redis {self.address} is behind: {PENDING_MAX} calls wait for an answer")
         loop = self._loop
         future: asyncio.Future[Reply] = loop.create_future()
-        if self._has_output is not None and not self._has_output.done():
-            self._has_output.set_result(None)
+        if not self._out:
+            loop.call_soon(self._flush)
         if not self._is_watching:
             self._is_watching = True
             loop.call_later(self._timeout_s / CHECKS_PER_TIMEOUT, self._watch)
@@ -186,25 +184,17 @@ class Connection:
         else:
             self._loop.call_later(self._timeout_s / CHECKS_PER_TIMEOUT, self._watch)
 
-    async def _write(self, driver: Driver) -> None:
-        """Writes the queued commands. It must end at the first error: redis-py would reconnect without our greeting."""
-        try:
-            while True:
-                if not self._out:
-                    self._has_output = self._loop.create_future()
-                    await self._has_output
-                commands = (b"".join(self._out),)
-                self._out.clear()
-                await driver.send_packed_command(commands, check_health=False)
-        except Exception as error:
-            self.give_up(describe(error))
+    def _flush(self) -> None:
+        if self._driver is not None and self._out:
+            self._driver.write(b"".join(self._out))
+            self._out.clear()
 
     async def _read(self, driver: Driver) -> None:
         """Gives each reply to its caller, unless that has dropped its future."""
         try:
             while self._driver is driver:
                 try:
-                    reply = await driver.read_response(disconnect_on_error=False, push_request=True)
+                    reply = await driver.read_reply(push_request=True)
                 except RedisError as error:
                     if not is_reply(error):
                         raise
@@ -237,8 +227,8 @@ class Connection:
         self._reason, self._is_refused = reason, is_refused
         self.losses += 1
         self._out.clear()
-        while self._tasks:
-            self._tasks.pop().cancel()
+        if self._reading is not None:
+            self._reading.cancel()
         outstanding, self._pending = self._pending, deque()
         for future in outstanding:
             if not future.done():
@@ -293,13 +283,9 @@ class Connection:
 
     async def _connect(self, driver: Driver) -> None:
         await driver.connect()
-        if self._on_push is not None:
-            driver.protocol = 3  # Otherwise it would drop the pushes that follow the caller's HELLO 3.
         self._lost.clear()
         self._driver, self._silent_checks = driver, 0
-        self._tasks = [
-            asyncio.create_task(run(driver), name=f"redis {self.address}") for run in (self._read, self._write)
-        ]
+        self._reading = asyncio.create_task(self._read(driver), name=f"redis {self.address}")
         if self._target.database:
             await self._select(self._target.database)
         if self._on_ready is not None:

@@ -1,5 +1,5 @@
 """Sets up redis-py's connections. It adds what that driver lacks: our own name resolution and TLS context, errors that
-never show a password, and a way to close without writing any more.
+never show a password, and ways to write without a task, and to close without writing any more.
 
 They send nothing but AUTH by themselves, so they need no further permission. They never repeat a command.
 """
@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import ssl
 import weakref
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
 
 from redis.asyncio import Connection, ConnectionPool, SSLConnection, UnixDomainSocketConnection
@@ -28,6 +28,9 @@ class Driver(AbstractConnection):
     has_received = False
     """Set whenever bytes arrive, even if they complete no reply. Its reader may clear it."""
 
+    read_reply: Callable[..., Awaitable[Any]]
+    """The parser's `read_response`, once connected: no timeout, and errors of the socket as they are."""
+
     async def connect(self) -> None:
         """Connects and logs in. Raises RedisError, or CacheUnavailable if the login is refused: the server's own words
         may repeat the password."""
@@ -41,6 +44,11 @@ class Driver(AbstractConnection):
                 raise Unusable(words, words) from None
             raise
 
+    def write(self, commands: bytes) -> None:
+        """Writes without waiting, and never reconnects. A lost connection drops the commands, and fails its reader."""
+        if self._writer is not None and not self._writer.is_closing():
+            self._writer.write(commands)
+
     def abort(self) -> None:
         """Drops what is not written yet. After `disconnect` alone, a stalled server would still get all of it, and run
         it among the commands of the next connection. redis-py has no public way to do this."""
@@ -49,11 +57,12 @@ class Driver(AbstractConnection):
 
 
 class _Parser(DefaultParser):  # type: ignore[misc,valid-type]
-    """Extends redis-py's parser for hiredis, to set `Driver.has_received`."""
+    """Extends redis-py's parser for hiredis, to set `Driver.has_received` and `Driver.read_reply`."""
 
     def on_connect(self, connection: Driver) -> None:
         super().on_connect(connection)
         self._driver = weakref.proxy(connection)
+        connection.read_reply = self.read_response
 
     async def read_from_socket(self) -> bool:
         await super().read_from_socket()

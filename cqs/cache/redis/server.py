@@ -140,7 +140,7 @@ class RedisServer:
         if self._guest_index:
             keys = (*keys[:-1], self._guest_index)  # The last key of every script is the vesting index.
         breaker = self._breaker
-        if not breaker.may_call(_now_ms()):
+        if breaker.is_open and not breaker.may_call(_now_ms()):
             raise CacheUnavailable(
                 f"Redis {self.address} failed a moment ago, so calls to it are paused: {self.link.reason}"
             )
