@@ -69,10 +69,10 @@ class Router:
         self._closing: set[asyncio.Task[None]] = set()
         self._connected = {server.name: self._connect(server) for server in configured.servers}
         """The connections by server name. Removed servers stay until their calls have ended."""
-
-    @property
-    def servers(self) -> dict[str, CacheServer]:
+        self.servers = self._select_listed()
         """The servers that are in or out, by name."""
+
+    def _select_listed(self) -> Mapping[str, CacheServer]:
         return {name: self._connected[name] for name in self.list.listed}
 
     @property
@@ -156,6 +156,7 @@ class Router:
             if name not in self._connected:
                 self._connected[name] = self._connect(listed)
                 _keep(self._starting, self._connected[name].start())
+        self.servers = self._select_listed()
         places, self._places = self._places, {}
         self._left += [place for shard, place in places.items() if self.locate(shard).shard != place.shard]
         if self._sleepers is not None:
@@ -192,7 +193,7 @@ class Router:
 
     def list_lost(self) -> list[str]:
         """Returns the names of the servers that this node can't use now."""
-        return [name for name in self.list.listed if not self.is_usable(name)]
+        return [name for name in self.servers if not self.is_usable(name)]
 
     def list_short(self) -> list[str]:
         """Returns the names of the servers that have no memory left, or hardly any."""

@@ -106,10 +106,11 @@ class FifoPath(Mechanism):
 
     async def _wait_for_mark(self, queue: Queue, claims: Sequence[Claim]) -> None:
         shard = shard_of(queue)
-        with after_a_write(STORED):
-            if shard not in self.marks.own and self.dirty.has_any(shard, [claim.address for claim in claims]):
+        is_unmarked = shard in self.dirty and shard not in self.marks.own
+        if is_unmarked and self.dirty.has_any(shard, [claim.address for claim in claims]):
+            with after_a_write(STORED):
                 await self.marks.publish(shard)
-            await self.marks.wait_until_visible(shard)
+        await self.marks.wait_until_visible(shard)
 
     def _date_by_sequence(self, messages: Sequence[Message], delay_ms: int) -> list[Message]:
         """Moves the sent times of delayed messages up to the time in their last sequence number. Delays must end in the
