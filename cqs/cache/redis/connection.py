@@ -194,7 +194,7 @@ class Connection:
         try:
             while self._driver is driver:
                 try:
-                    reply = await driver.read_reply(push_request=True)
+                    reply = await driver.read_reply()
                 except RedisError as error:
                     if not is_reply(error):
                         raise

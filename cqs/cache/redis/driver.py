@@ -9,6 +9,8 @@ from __future__ import annotations
 import ssl
 import weakref
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
+from inspect import signature
 from typing import Any
 
 from redis.asyncio import Connection, ConnectionPool, SSLConnection, UnixDomainSocketConnection
@@ -20,6 +22,8 @@ from cqs.cache.redis.url import Address
 from cqs.util.resolver import RESOLVER
 
 READ_BYTES_MAX = 1 << 18
+_WITH_PUSHES = {"push_request": True} if "push_request" in signature(DefaultParser.read_response).parameters else {}
+"""The argument that makes the parser return pushes. That of an older redis-py always does."""
 
 
 class Driver(AbstractConnection):
@@ -28,12 +32,14 @@ class Driver(AbstractConnection):
     has_received = False
     """Set whenever bytes arrive, even if they complete no reply. Its reader may clear it."""
 
-    read_reply: Callable[..., Awaitable[Any]]
-    """The parser's `read_response`, once connected: no timeout, and errors of the socket as they are."""
+    read_reply: Callable[[], Awaitable[Any]]
+    """The parser's `read_response`, once connected: no timeout, and pushes and errors of the socket as they are."""
 
     async def connect(self) -> None:
         """Connects and logs in. Raises RedisError, or CacheUnavailable if the login is refused: the server's own words
         may repeat the password."""
+        # Without these, no version of redis-py sends CLIENT SETINFO. They differ in their arguments for that.
+        self.driver_info = self.lib_name = self.lib_version = None
         try:
             await super().connect()  # type: ignore[no-untyped-call]
         except RedisError as error:
@@ -57,12 +63,19 @@ class Driver(AbstractConnection):
 
 
 class _Parser(DefaultParser):  # type: ignore[misc,valid-type]
-    """Extends redis-py's parser for hiredis, to set `Driver.has_received` and `Driver.read_reply`."""
+    """Extends redis-py's parser for hiredis, to set `Driver.has_received` and `Driver.read_reply`, and to keep the code
+    of an error reply also where redis-py is older than 8."""
+
+    @classmethod
+    def parse_error(cls, response: str) -> RedisError:
+        error: RedisError = super().parse_error(response)
+        error.status_code = response.partition(" ")[0]
+        return error
 
     def on_connect(self, connection: Driver) -> None:
         super().on_connect(connection)
         self._driver = weakref.proxy(connection)
-        connection.read_reply = self.read_response
+        connection.read_reply = partial(self.read_response, **_WITH_PUSHES)
 
     async def read_from_socket(self) -> bool:
         await super().read_from_socket()
@@ -125,7 +138,6 @@ async def build_pool(address: Address, timeout_s: float | None = None) -> Connec
         **place,
         protocol=2,
         parser_class=_Parser,
-        driver_info=None,
         socket_timeout=timeout_s,
         socket_connect_timeout=timeout_s,
         socket_read_size=READ_BYTES_MAX,

@@ -39,7 +39,11 @@ _UNFIT = ("LOADING", "READONLY", "MASTERDOWN", "MISCONF", "BUSY", "NOAUTH", "NOP
 
 def is_reply(error: Exception) -> bool:
     """Returns whether the server sent this error. redis-py raises some replies, such as LOADING, as ConnectionError."""
-    return isinstance(error, ResponseError) or (isinstance(error, RedisError) and error.status_code is not None)
+    return isinstance(error, ResponseError) or (isinstance(error, RedisError) and bool(_get_code(error)))
+
+
+def _get_code(error: RedisError) -> str:
+    return getattr(error, "status_code", None) or ""
 
 
 def find_os_error(error: Exception) -> OSError | None:
@@ -54,7 +58,7 @@ def describe(error: Exception) -> str:
     if not isinstance(error, RedisError):
         return text
     if is_reply(error):
-        return text if text.startswith(error.status_code or "") else f"{error.status_code} {text}"
+        return text if text.startswith(code := _get_code(error)) else f"{code} {text}"
     if isinstance(error, InvalidResponse):
         return f"sent an invalid reply: {text}"
     return str(find_os_error(error) or "") or text.removesuffix(".")

@@ -13,7 +13,7 @@ from contextlib import aclosing, suppress
 from dataclasses import dataclass, replace
 from typing import Any, TypeVar
 
-from redis.asyncio import Sentinel
+from redis.asyncio import Redis
 from redis.exceptions import RedisError, ResponseError
 
 from cqs.cache.redis.driver import build_pool
@@ -73,7 +73,7 @@ def choose_master(masters: Sequence[Master]) -> Master:
     return max(masters, key=lambda one: (one.epoch if has_epochs else 0, votes[one.place], one.place))
 
 
-async def ask(place: Address, read: Callable[[Sentinel, str], Awaitable[T]], timeout_s: float) -> T:
+async def ask(place: Address, read: Callable[[Redis, str], Awaitable[T]], timeout_s: float) -> T:
     """Returns what `read` learns from one of `list_sentinels`. Many have no password, so it logs in only if it must.
     Raises CacheUnavailable, with the reason in words."""
     try:
@@ -84,11 +84,10 @@ async def ask(place: Address, read: Callable[[Sentinel, str], Awaitable[T]], tim
     return await _ask_once(place, read, timeout_s)
 
 
-async def _ask_once(place: Address, read: Callable[[Sentinel, str], Awaitable[T]], timeout_s: float) -> T:
+async def _ask_once(place: Address, read: Callable[[Redis, str], Awaitable[T]], timeout_s: float) -> T:
     try:
         async with aclosing(await build_pool(place, timeout_s)) as pool:
-            sentinel = Sentinel([(place.host, place.port)], sentinel_kwargs={"connection_pool": pool})
-            return await read(sentinel, place.service)
+            return await read(Redis(connection_pool=pool), place.service)
     except (RedisError, OSError) as error:
         reason = in_words(error, place)
         raise Unusable(reason if is_reply(error) else f"{UNREACHABLE}: {reason}", *find_causes(error, place)) from error
@@ -96,7 +95,7 @@ async def _ask_once(place: Address, read: Callable[[Sentinel, str], Awaitable[T]
         raise CacheUnavailable("its answers are not those of a Sentinel") from error
 
 
-async def read_master(sentinel: Sentinel, service: str) -> Master:
+async def read_master(sentinel: Redis, service: str) -> Master:
     """Reads the epoch before the address, so that a failover in between can't make the old master look new."""
     epoch = None
     with suppress(ResponseError):
@@ -108,7 +107,7 @@ async def read_master(sentinel: Sentinel, service: str) -> Master:
     return Master((place[0].decode(), int(place[1])), epoch)
 
 
-async def lacks_quorum(sentinel: Sentinel, service: str) -> bool:
+async def lacks_quorum(sentinel: Redis, service: str) -> bool:
     """Returns whether the Sentinel knows too few live Sentinels for a failover."""
     try:
         await _call(sentinel, "CKQUORUM", service)
@@ -119,8 +118,5 @@ async def lacks_quorum(sentinel: Sentinel, service: str) -> bool:
     return False
 
 
-async def _call(sentinel: Sentinel, command: str, service: str) -> Any:
-    (reply,) = await sentinel.execute_command(  # type: ignore[no-untyped-call]
-        f"SENTINEL {command}", service, once=True, return_responses=True
-    )
-    return reply
+async def _call(sentinel: Redis, command: str, service: str) -> Any:
+    return await sentinel.execute_command(f"SENTINEL {command}", service)  # type: ignore[no-untyped-call]

@@ -2,23 +2,25 @@
 
 from __future__ import annotations
 
+import tomllib
 from importlib import util
 from importlib.machinery import ModuleSpec
 
 import pytest
+from packaging.requirements import Requirement
 
 import cqs.cache.redis
 from cqs.clock import SystemClock
 from cqs.config import load
 from cqs.doctor.examine import examine
 from cqs.errors import CannotStart
+from tests.unit.sources import ROOT
 
 
-@pytest.mark.parametrize("package", ["redis", "hiredis"])
 @pytest.mark.parametrize("place", ["spawn", "redis://127.0.0.1:1"])
-async def test_doctor_says_what_the_server_says(place: str, package: str, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_doctor_says_what_the_server_says(place: str, monkeypatch: pytest.MonkeyPatch) -> None:
     def missing(name: str) -> ModuleSpec | None:
-        return None if name == package else util.find_spec(name)
+        return None if name == "hiredis" else util.find_spec(name)
 
     monkeypatch.setattr(cqs.cache.redis, "find_spec", missing)
     loaded = load({"redis": place}, {})
@@ -27,9 +29,10 @@ async def test_doctor_says_what_the_server_says(place: str, package: str, monkey
         await examine(loaded, SystemClock())
 
 
-@pytest.mark.parametrize("version", ["5.2.1", "8.0.1"])
-def test_an_old_client_is_refused(version: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("redis.__version__", version)
+@pytest.mark.parametrize("version", ["5.0.1", "5.2.1", "6.4.0"])
+def test_an_upgrade_without_extras_installs_redis_py_and_keeps_a_version_that_celery_pins(version: str) -> None:
+    declared = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["dependencies"]
 
-    with pytest.raises(CannotStart, match=f"{version} is too old.*pip install"):
-        cqs.cache.redis.check_client()
+    (needed,) = [one for one in map(Requirement, declared) if one.name == "redis"]
+
+    assert version in needed.specifier
