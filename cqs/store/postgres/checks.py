@@ -141,6 +141,9 @@ async def _check_primary(
     if not has_tables and not facts["may_create"]:
         to_do = f"CREATE SCHEMA {name} AUTHORIZATION the user, or GRANT CREATE ON DATABASE"
         wrong.append(error(part, f"the user may not create the tables in schema {name}", to_do))
+    if has_tables and await schema.count_migrations(connection, name) < schema.MIGRATIONS:
+        told = f"schema {name} is not migrated for this version, so {schema.NOT_MIGRATED}"
+        wrong.append(warning(part, told, schema.HOW_TO_MIGRATE))
     for holder, age, seconds in await connection.query(_OLDEST, SNAPSHOT_AGE_MAX, SNAPSHOT_S_MAX):
         since = f"{seconds:.0f} s" if seconds else counted(age, "transaction")
         told = f"{holder} has held a snapshot for {since}: deleted messages can't be vacuumed, and the tables grow"

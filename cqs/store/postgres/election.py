@@ -137,7 +137,9 @@ class PostgresElection:
     async def open(self, me: PairServer) -> None:
         self._me = me
         try:
-            await schema.prepare(self._connection, self._database.schema)
+            if reason := await schema.prepare(self._connection, self._database.schema):
+                hint = f"The server works, but {schema.NOT_MIGRATED}. To mend that, {schema.HOW_TO_MIGRATE}."
+                _log.warning("schema_not_migrated", reason=reason, hint=hint)
             await self._send_heartbeat()
             self._is_open = True
             await self._send_heartbeat()  # After its own commit: of two that start at once, one sees the other.

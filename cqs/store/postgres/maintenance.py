@@ -36,6 +36,8 @@ class Maintenance:
     def __init__(self, pool: Pool, term: Term, claims: Claims, recent_sends: RecentSends, clock: Clock) -> None:
         self._pool, self._term, self._claims, self._clock = pool, term, claims, clock
         self._recent_sends = recent_sends
+        self.has_sends = False
+        """Whether the schema has the table of the recent sends."""
         self._obsolete_sends: tuple[int, int] | None = None
         """The position and the time up to which the recent sends are being deleted."""
         self._garbage: dict[int, int] = {}
@@ -72,7 +74,8 @@ class Maintenance:
         if (now_s := asyncio.get_running_loop().time()) >= self._prune_s:
             self._prune_s, is_retry_due = now_s + PRUNE_S, True
             self._recent_sends.forget_old()
-            self._obsolete_sends = self._recent_sends.start, self._clock.now_ms() - WINDOW_MS
+            if self.has_sends:
+                self._obsolete_sends = self._recent_sends.start, self._clock.now_ms() - WINDOW_MS
             with isolate("records", "store_upkeep_failed"):
                 ((self.size_bytes,),) = await self._pool.call("measure_tables")
                 await self._write("prune_records", self._clock.now_ms() - DROPPED_KEPT_MS)

@@ -7,6 +7,9 @@ The table `schema_version` has two numbers:
 
 So a migration only adds, or replaces a function by one that does as much. It must bear being run over its own objects,
 which remain when an older dump is restored. Released files are never changed.
+
+A server whose user does not own the schema can't migrate it. So a server must work without any migration after
+MIGRATIONS_NEEDED, and a migration gives its new objects the grants of the old ones.
 """
 
 from __future__ import annotations
@@ -20,7 +23,10 @@ from cqs.features import SHARED_VERSIONS
 from cqs.store.postgres.connection import Connection
 from cqs.store.postgres.errors import Locked
 
-MIGRATIONS = 2
+MIGRATIONS, MIGRATIONS_NEEDED = 2, 1
+SENDS_MIGRATION = 2
+NOT_MIGRATED = "a send that an SDK retries across a takeover may be stored twice"
+HOW_TO_MIGRATE = "start one server once as the schema's owner, while no backup runs, and then restart the other"
 LOCKED_TRIES_MAX, RETRY_S = 5, 1.0
 _FIND = """SELECT EXISTS (SELECT FROM pg_class WHERE relnamespace = n.oid AND relname = 'schema_version'),
     (SELECT min(relname::text) FROM pg_class WHERE relnamespace = n.oid) FROM pg_namespace n WHERE nspname = $1"""
@@ -56,13 +62,20 @@ async def has_tables(connection: Connection, schema: str) -> bool:
     return True
 
 
-async def prepare(connection: Connection, schema: str) -> None:
+async def prepare(connection: Connection, schema: str) -> str:
     """Creates the tables and runs the migrations that are missing. If two servers do a step at once, one fails, finds
-    the step done, and goes on. Raises StoreUnavailable."""
+    the step done, and goes on. Returns why a migration that is not needed has failed, or "". Raises
+    StoreUnavailable."""
     if not await has_tables(connection, schema):
         await _create(connection, schema)
-    for number in range(await _count_migrations(connection, schema) + 1, MIGRATIONS + 1):
-        await _migrate(connection, schema, number)
+    for number in range(await count_migrations(connection, schema) + 1, MIGRATIONS + 1):
+        try:
+            await _migrate(connection, schema, number)
+        except StoreUnavailable as error:
+            if number <= MIGRATIONS_NEEDED:
+                raise
+            return str(error)
+    return ""
 
 
 async def raise_version(connection: Connection, schema: str, version: int) -> None:
@@ -95,14 +108,15 @@ async def _migrate(connection: Connection, schema: str, number: int) -> None:
         try:
             return await connection.run_script(script)
         except (StoreUnavailable, OutcomeUnknown) as error:
-            if await _count_migrations(connection, schema) >= number:
+            if await count_migrations(connection, schema) >= number:
                 return
             if tries == LOCKED_TRIES_MAX or not isinstance(error, Locked):
                 raise StoreUnavailable(f"The schema {schema} was not migrated for this version. {error}") from error
         await asyncio.sleep(RETRY_S)
 
 
-async def _count_migrations(connection: Connection, schema: str) -> int:
+async def count_migrations(connection: Connection, schema: str) -> int:
+    """Returns how many migrations have run. Raises StoreUnavailable."""
     return int((await connection.query(_COUNT.format(schema)))[0][0])
 
 

@@ -27,6 +27,7 @@ from cqs.store.group_commit import CLOSED, GroupCommit
 from cqs.store.interface import Claim, Held, Lease, Move, Stored, Wanted, check_target
 from cqs.store.lease_buffer import LeaseBuffer
 from cqs.store.oldest import scan_heads
+from cqs.store.postgres import schema
 from cqs.store.postgres.catalog import PostgresCatalog, to_key
 from cqs.store.postgres.connection import Connection, Pool, Rows
 from cqs.store.postgres.errors import DiskFull, Locked
@@ -61,7 +62,9 @@ class PostgresStore(PostgresCatalog):
 
     def __init__(self, database: Database, term: Term, clock: Clock) -> None:
         super().__init__(Records(self._read, self._write), clock)
-        self._term = term
+        self._term, self._schema = term, database.schema
+        self._has_sends = False
+        """Whether the schema has the table of the recent sends. Without it, they are only kept in memory."""
         self._is_check_due = asyncio.Event()
         self._connections = [Connection(database, self._note_loss) for _ in range(1 + READERS)]
         self.writer, self.pool = Writer(self._connections[0], term), Pool(self._connections[1:])
@@ -118,7 +121,10 @@ class PostgresStore(PostgresCatalog):
         self._is_open = True
         await gather_all(self._connections[0].open(), self.pool.open())
         self._sequence_floor = int(await self._records.read("meta", "sequence") or 0)
-        self.recent_sends.resume(*(await self._scan("read_send_bounds"))[0])
+        migrations = await schema.count_migrations(self._connections[0], self._schema)
+        self._has_sends = self.maintenance.has_sends = migrations >= schema.SENDS_MIGRATION
+        if self._has_sends:
+            self.recent_sends.resume(*(await self._scan("read_send_bounds"))[0])
         self._nonempty, queues = await self._find_nonempty(), await self.queues()
         if len(queues) == len(await self.list_names()):  # The messages of an unreadable queue are no garbage.
             living = {shard.storage_id for queue in queues for shard in queue.list_shards()}
@@ -249,13 +255,15 @@ class PostgresStore(PostgresCatalog):
             await self._submit(Append(found), _weigh(found))
             return
         try:
-            await self._submit(Append(found, sends=row), _weigh(found))
+            await self._submit(Append(found, sends=row if self._has_sends else None), _weigh(found))
         except BaseException as error:
             self.recent_sends.fail(row, error)
             raise
         self.recent_sends.confirm(row)
 
     async def _read_sends(self, start: int, end: int, is_in_doubt: bool) -> list[bytes]:
+        if not self._has_sends:
+            return []
         if is_in_doubt:
             await self._submit(Leases(()), _ROW_WEIGHT)
         return list((await self._read("read_sends", start, end))[0])

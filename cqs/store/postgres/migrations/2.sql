@@ -88,3 +88,23 @@ BEGIN
         PERFORM set_config('synchronous_commit', 'off', true);
     END;
 END $$;
+
+-- Whoever may use the table `messages` and its function may use the new ones. The servers may have another user than
+-- the one who migrates, and even older servers now call them through `rehearse`.
+DO $$
+DECLARE
+    one record;
+BEGIN
+    FOR one IN
+        SELECT grantee, privilege_type, 'TABLE sends' AS objects
+        FROM pg_class, aclexplode(coalesce(relacl, acldefault('r', relowner))) WHERE oid = 'messages'::regclass
+        UNION ALL
+        SELECT grantee, privilege_type, 'FUNCTION write_sends, read_send_bounds, read_sends, prune_sends'
+        FROM pg_proc, aclexplode(coalesce(proacl, acldefault('f', proowner))) WHERE oid = 'write_messages'::regproc
+    LOOP
+        EXECUTE format(
+            'GRANT %s ON %s TO %s', one.privilege_type, one.objects,
+            CASE one.grantee WHEN 0 THEN 'PUBLIC' ELSE one.grantee::regrole::text END
+        );
+    END LOOP;
+END $$;
