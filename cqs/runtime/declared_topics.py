@@ -67,7 +67,6 @@ async def _declare_topic(engine: Engine, wanted: DeclaredTopic) -> Topic:
     key = TopicName(wanted.account, wanted.name)
     attributes = {**infer_attributes(key.name), **wanted.attributes}
     existing = await topics.find(engine, key)
-    portability.refuse_if_strict(engine.tuning, portability.list_topic_faults(attributes, wanted.tags, existing))
     if existing is None:
         return await topics.create(engine, key, attributes, wanted.tags)
     await topics.tag(engine, existing, wanted.tags)

@@ -1,8 +1,9 @@
 """Finds input that works here but not on Amazon SNS, so that a program tested here also runs there. The rules come from
 SNS's developer guide and from its errors.
 
-A server accepts such input with a warning. A strict one refuses it, unless it is stored already, and one with
-`lenient_attributes` does neither. What a policy grants does not depend on these checks (`cqs.auth.policy.parser`).
+A server accepts such input with a warning. A strict one refuses it in an API call, unless it is stored already or
+being imported, and one with `lenient_attributes` does neither. What a policy grants does not depend on these checks
+(`cqs.auth.policy.parser`).
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from cqs.auth.policy import parser
 from cqs.auth.topics import TOPIC_GRANTS
 from cqs.errors import InvalidParameter
 from cqs.service.engine import Tuning
-from cqs.topic import EMAIL_PROTOCOLS, Subscription, Topic
+from cqs.topic import EMAIL_PROTOCOLS, Subscription
 
 STATEMENTS_MAX, PRINCIPALS_MAX = 100, 200
 _OTHER_ACTIONS = (
@@ -43,17 +44,12 @@ class Fault(NamedTuple):
 
 def check(tuning: Tuning, topic_name: str, faults: Iterable[Fault]) -> None:
     """Logs the faults of an API call. On a strict server, raises InvalidParameter instead."""
-    found = list(faults)
-    refuse_if_strict(tuning, found)
-    if found and not tuning.is_lenient_attributes:
-        _log.warning("sns_would_refuse", topic=topic_name[:256], hint=" ".join(describe(found)))
-
-
-def refuse_if_strict(tuning: Tuning, faults: Iterable[Fault]) -> None:
-    """Raises InvalidParameter for the first fault, if the server is strict and not lenient."""
-    if tuning.is_strict and not tuning.is_lenient_attributes:
-        for reason, advice in faults:
-            raise InvalidParameter(reason, f"{advice}, or give the server the setting lenient_attributes = true.")
+    if tuning.is_lenient_attributes or not (found := list(faults)):
+        return
+    if tuning.is_strict:
+        reason, advice = found[0]
+        raise InvalidParameter(reason, f"{advice}, or give the server the setting lenient_attributes = true.")
+    _log.warning("sns_would_refuse", topic=topic_name[:256], hint=" ".join(describe(found)))
 
 
 def describe(faults: Iterable[Fault]) -> list[str]:
@@ -62,12 +58,9 @@ def describe(faults: Iterable[Fault]) -> list[str]:
     return [f'SNS would answer "{reason}". {advice}.' for reason, advice in first]
 
 
-def list_topic_faults(
-    attributes: Mapping[str, str], tags: Mapping[str, str], stored: Topic | None = None
-) -> list[Fault]:
-    """Returns the faults of these tags and of the policy among the attributes, except those of the stored topic."""
-    old_tags, old_policy = (stored.tags, stored.attributes.get("Policy", "")) if stored else ({}, "")
-    return [*list_tag_faults(tags, old_tags), *list_policy_faults(attributes.get("Policy", ""), old_policy)]
+def list_topic_faults(attributes: Mapping[str, str], tags: Mapping[str, str]) -> list[Fault]:
+    """Returns the faults of these tags and of the policy among the attributes."""
+    return [*list_tag_faults(tags, {}), *list_policy_faults(attributes.get("Policy", ""), "")]
 
 
 def list_tag_faults(tags: Mapping[str, str], stored: Mapping[str, str]) -> Iterator[Fault]:

@@ -1,5 +1,5 @@
 """The tags, policies and attributes that SNS refuses, and 0.6.0 took, cause a warning. A strict server refuses them,
-unless they are in use already."""
+unless they are declared, imported or in use already."""
 
 import asyncio
 import json
@@ -11,7 +11,7 @@ from structlog.testing import capture_logs
 from cqs.auth.topics import authorize
 from cqs.client import CallFailed, Client
 from cqs.config import load
-from cqs.errors import AccessDenied, ConfigError
+from cqs.errors import AccessDenied
 from cqs.identity import Caller, Mode
 from cqs.runtime import declared_topics
 from cqs.service.engine import Tuning
@@ -125,10 +125,14 @@ async def test_tags_and_raw_email_are_taken_with_a_warning(usual):
         assert [reason in hint for hint in list_hints(logs)] == [True]
 
 
-async def test_fifty_tags_are_no_exception(node):
-    tags = [{"Key": str(number), "Value": ""} for number in range(50)]
-    with pytest.raises(CallFailed, match="out of service scope"):
-        await call(node, "CreateTopic", Name="t", Attributes={"Policy": WILDCARD}, Tags=tags)
+async def test_strict_server_imports_a_topic_that_has_no_room_for_the_tag_of_the_import(node):
+    engine, other, tags = node.bench.engine, "111122223333", {str(number): "a, b" for number in range(50)}
+    await topics.create(engine, TopicName(ACCOUNT, "t"), {"Policy": WILDCARD}, tags)
+
+    await Shell(node, other).text("import", given=await Shell(node).text("export"))
+
+    copy = await topics.find(engine, TopicName(other, "t"))
+    assert (copy.attributes["Policy"], copy.tags) == (WILDCARD.replace(ACCOUNT, other), tags)
 
 
 @pytest.mark.parametrize(
@@ -174,19 +178,17 @@ attributes = {{ Policy = '{WILDCARD}' }}
 
 
 @pytest.mark.parametrize("name", FILES)
-async def test_declared_topic_is_taken_with_warnings_and_refused_by_a_strict_server_that_lacks_it(tmp_path, name):
+@pytest.mark.parametrize("is_strict", [False, True])
+async def test_declared_topic_is_taken_with_warnings(tmp_path, name, is_strict):
     (tmp_path / name).write_text(FILES[name])
     declared = load({}, {}, str(tmp_path / name)).topics
-    engine, strict = (await make_bench()).engine, (await make_bench(tuning=Tuning(is_strict=True))).engine
+    engine = (await make_bench(tuning=Tuning(is_strict=is_strict))).engine
 
     tag, policy = await declared_topics.declare(engine, declared)
 
     assert "Remove ','" in tag and "Replace 'sns:*'" in policy
-    with pytest.raises(ConfigError, match="invalid characters"):
-        await declared_topics.declare(strict, declared)
     (stored,) = await topics.list_all(engine)
-    await topics.create(strict, stored.key, stored.attributes, stored.tags)
-    assert await declared_topics.declare(strict, declared) == [tag, policy]
+    assert (stored.tags, "sns:*" in stored.attributes["Policy"]) == ({"owners": "a, b"}, True)
 
 
 async def test_merging_the_policies_of_a_template_adds_no_fault(tmp_path):
