@@ -26,6 +26,9 @@ from cqs.util.private_file import is_private
 from cqs.util.text import decode_text, read_bytes
 from cqs.util.toml import parse_toml
 
+BYTES_MAX = 256 << 20
+"""It leaves room for 25,000 users with the longest policy."""
+
 
 class DeclaredKey(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """Declares an access key whose id and secret are given."""
@@ -95,7 +98,7 @@ def read_file(path: Path) -> Declared:
             raise ConfigError(
                 f"users_file: {path} holds secrets and others may read or change it; run `chmod 600 {path}`"
             )
-        text = read_bytes(path)
+        text = read_bytes(path, BYTES_MAX)
     except OSError as error:
         raise ConfigError(f"users_file: {path} can't be read: {error.strerror}") from error
     return read(text, f"users_file: {path}")

@@ -3,8 +3,9 @@ input."""
 
 from __future__ import annotations
 
+import re
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 import click
@@ -21,9 +22,9 @@ STDIN, STDIN_NAME = "-", "standard input"
 ATTRIBUTE_HELP = "For example VisibilityTimeout=5m, Policy=file://policy.json, or Policy=- for standard input."
 MESSAGE_BYTES_MAX = 8 << 20
 """The most that is read for one message. It leaves room for the largest in JSON's escapes, which take six bytes."""
-WORDS_MAX = 1_000_000
-"""The most ids or handles that standard input may hold."""
+WORDS_AHEAD = 1_000_000
 _FILE = "file://"
+_WORD = re.compile(r"\S+")
 _DURATION = values.duration(0, sys.maxsize)
 _IN_SECONDS = [name for name, one in ATTRIBUTES.items() if one.kind.unit == SECONDS]
 
@@ -130,12 +131,15 @@ def _read_value(value: str) -> str:
     return read_text(path).removesuffix("\n")
 
 
-def read_words(given: Sequence[str]) -> list[str]:
-    """Returns the given ids or handles; `-` stands for those on standard input, separated by spaces or lines."""
-    words = [word for word in given if word != STDIN]
-    if STDIN in given:
-        piped = read_stdin().split(maxsplit=WORDS_MAX)
-        if len(piped) > WORDS_MAX:
-            raise InvalidParameterValue(f"{STDIN_NAME} has more than {WORDS_MAX:,} ids or handles; give them in parts")
-        words += piped
-    return words
+def read_words(given: Sequence[str]) -> Iterator[str]:
+    """Yields the given ids or handles; `-` stands for those on standard input, separated by spaces or lines. It reads
+    up to WORDS_AHEAD or BYTES_MAX ahead, so that the command that lists them has usually ended before one is used."""
+    words, size = [word for word in given if word != STDIN], 0
+    for line in read_lines(sys.stdin.buffer, STDIN_NAME) if STDIN in given else ():
+        size += len(line)
+        for found in _WORD.finditer(line):
+            if len(words) >= WORDS_AHEAD or size > BYTES_MAX:
+                yield from words
+                words, size = [], 0
+            words.append(found[0])
+    yield from words

@@ -115,7 +115,7 @@ class Reloader:
         which is valid and would remove every user."""
         path = with_home(self.config.security.users_file)
         with suppress(OSError):  # `apply` reports it.
-            if read_bytes(path).strip():
+            if read_bytes(path, users_file.BYTES_MAX).strip():
                 self._has_had_content = True
             elif self._has_had_content:
                 raise ConfigError(f"users_file: {path} is empty now; to declare no user, write `user = []`")

@@ -37,10 +37,10 @@ def read_all(source: IO[bytes], name: str, bytes_max: int = BYTES_MAX) -> bytes:
     return data.getvalue()
 
 
-def read_bytes(path: Path) -> bytes:
-    """Returns the file's content. Raises OSError if the file can't be read, or is larger than BYTES_MAX."""
+def read_bytes(path: Path, bytes_max: int = BYTES_MAX) -> bytes:
+    """Returns the file's content. Raises OSError if the file can't be read, or is larger than `bytes_max`."""
     with path.open("rb") as file:
-        return read_all(file, str(path))
+        return read_all(file, str(path), bytes_max)
 
 
 def read_text(path: Path) -> str:

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import islice
 
 import click
 
 from cqs.client import CallFailed
-from cqs.commands.parameters import Seconds, read_words
+from cqs.commands.parameters import WORDS_AHEAD, Seconds, read_words
 from cqs.commands.pause_notice import warn_if_paused
 from cqs.commands.server_command import Session, server_command
 
@@ -29,8 +30,9 @@ def command(session: Session, queue: str, what: str, message_ids: Sequence[str],
         raise click.UsageError("hide needs --for, and nothing else takes it")
     url = session.client.queue_url(queue)
     warn_if_paused(session, url)
+    chosen = list(islice(read_words(message_ids), WORDS_AHEAD))  # The server refuses far fewer.
     answer = session.client.call(
-        "ChangeMessages", QueueUrl=url, MessageIds=read_words(message_ids), Change=what, VisibilityTimeout=hide_s
+        "ChangeMessages", QueueUrl=url, MessageIds=chosen, Change=what, VisibilityTimeout=hide_s
     )
     session.report(answer, answer["Changed"])
     if missed := answer.get("Missed"):

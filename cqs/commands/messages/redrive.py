@@ -54,7 +54,11 @@ def command(
     source = session.client.queue_arn(queue)
     if is_listing or is_cancelling:
         warn_of_no_effect("with --cancel" if is_cancelling else "with --list", "target", "rate")
-        _manage(session, source, is_cancelling=is_cancelling, is_waiting=is_waiting, is_listing=is_listing)
+        if is_cancelling:
+            _cancel(session, source, is_waiting=is_waiting, is_listing=is_listing)
+        else:
+            warn_of_no_effect("with --list", "is_waiting")
+            _show(session, _list_tasks(session, source))
         return
     url = session.client.queue_url(queue)
     destination = None if target is None else session.client.queue_arn(target)
@@ -73,28 +77,28 @@ def command(
             _warn_of_rest(session, url, before._replace(ready=0))
 
 
-def _manage(session: Session, source: str, *, is_cancelling: bool, is_waiting: bool, is_listing: bool) -> None:
+def _cancel(session: Session, source: str, *, is_waiting: bool, is_listing: bool) -> None:
     """Cancels the running task, waits for its end and lists the tasks, in this order and as far as asked."""
     tasks = _list_tasks(session, source)
     is_active = any(task["Status"] in _ACTIVE for task in tasks)
     handle = next((task["TaskHandle"] for task in tasks if task.get("TaskHandle")), None)
     moved = 0
-    if is_cancelling and handle:
+    if handle:
         moved = session.client.call("CancelMessageMoveTask", TaskHandle=handle)["ApproximateNumberOfMessagesMoved"]
-    elif is_cancelling and not is_listing and not is_active:
+    elif not is_listing and not is_active:
         raise CallFailed("no move task of this queue is running", "ResourceNotFoundException")
-    elif is_cancelling and not is_listing and not is_waiting:
+    elif not is_listing and not is_waiting:
         raise CallFailed("the move task of this queue is being cancelled already; --list shows when it has ended")
     if not is_active:
         warn_of_no_effect("while no move task of this queue is running", "is_cancelling", "is_waiting")
     ended = _wait(session, source) if is_waiting and is_active else None
     if is_listing:
-        _show(session, _list_tasks(session, source) if is_cancelling or ended else tasks)
+        _show(session, _list_tasks(session, source))
     else:
         moved = ended["ApproximateNumberOfMessagesMoved"] if ended else moved
         session.report({"ApproximateNumberOfMessagesMoved": moved}, moved)
     if ended:
-        _check_end(ended, "COMPLETED", *(["CANCELLED"] if is_cancelling else []))
+        _check_end(ended, "COMPLETED", "CANCELLED")
 
 
 def _warn_of_pauses(session: Session, url: str, target: str | None) -> None:

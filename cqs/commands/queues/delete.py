@@ -29,9 +29,11 @@ def command(session: Session, queue: str, handles: Sequence[str], is_sure: bool)
         done: dict[str, object] = {"QueueDeleted": True}
     else:
         warn_of_no_effect("with HANDLES: the queue stays", "is_sure")
-        url, words = client.queue_url(queue), read_words(handles)
-        for handle in words:
+        url, deleted = client.queue_url(queue), []
+        for handle in read_words(handles):
             client.call("DeleteMessage", QueueUrl=url, ReceiptHandle=handle)
-        done = {"ReceiptHandles": words}
+            if session.is_json:
+                deleted.append(handle)
+        done = {"ReceiptHandles": deleted}
     if session.is_json:
         session.show_json({"QueueUrl": url, **done})

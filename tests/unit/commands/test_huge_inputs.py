@@ -11,6 +11,7 @@ from cqs.auth.encryption import read_master_keys
 from cqs.commands import parameters
 from cqs.config.load import load
 from cqs.errors import ConfigError, CqsError
+from cqs.util.text import BYTES_MAX
 from tests.unit.commands.test_server_commands import NOBODY, Shell, shell
 
 __all__ = ["shell"]
@@ -62,10 +63,9 @@ def load_including(path: Path) -> None:
         lambda path: load({}, {}, str(path)),
         lambda path: load({"metrics_token_file": str(path)}, {}),
         load_including,
-        users_file.read_file,
         read_master_keys,
     ],
-    ids=["config", "secret", "include", "users", "master key"],
+    ids=["config", "secret", "include", "master key"],
 )
 def test_the_server_refuses_a_huge_file(huge: Path, read) -> None:
     with pytest.raises(ConfigError, match="larger than the limit of 64 MiB") as refusal:
@@ -73,9 +73,25 @@ def test_the_server_refuses_a_huge_file(huge: Path, read) -> None:
     assert str(huge) in str(refusal.value)
 
 
-async def test_too_many_ids_are_refused_before_one_is_used(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(parameters, "WORDS_MAX", 2)
-    sent = await shell.text("send", "orders", "--lines", given="a\nb\nc\n")
+def test_a_users_file_may_be_larger_than_other_files(huge: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    with huge.open("wb") as file:
+        file.write(b"text\xff")
+        file.truncate(BYTES_MAX + 1)
+    with pytest.raises(ConfigError, match="UTF-8"):
+        users_file.read_file(huge)
 
-    assert "more than 2 ids" in str((await shell.run("change", "orders", "delete", "-", given=sent)).exception)
-    assert await shell.text("change", "orders", "delete", "-", given=sent.partition("\n")[2]) == "2\n"
+    monkeypatch.setattr(users_file, "BYTES_MAX", 1 << 20)
+    with pytest.raises(ConfigError, match="larger than the limit of 1 MiB"):
+        users_file.read_file(huge)
+
+
+@pytest.mark.parametrize("limit", ["WORDS_AHEAD", "BYTES_MAX"])
+async def test_more_ids_than_are_read_ahead_are_all_used(
+    shell: Shell, monkeypatch: pytest.MonkeyPatch, limit: str
+) -> None:
+    monkeypatch.setattr(parameters, limit, 2)
+    sent = await shell.text("send", "orders", "--lines", given="a\nb\nc\nd\ne\n")
+
+    await shell.text("resend", "orders", "-", given=sent.replace("\n", " ", 2))
+
+    assert sorted(one["Body"] for one in await shell.json("peek", "orders")) == sorted("abcde" * 2)

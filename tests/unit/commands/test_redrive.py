@@ -56,6 +56,16 @@ async def test_a_paused_source_or_destination_is_told(shell, dead, paused, optio
     assert f"{paused} is paused" in result.stderr
 
 
+async def test_list_does_not_wait_for_a_running_task(shell, dead, monkeypatch):
+    monkeypatch.setattr(redrive, "_wait", lambda *_: pytest.fail("it waits"))
+    await shell.text("redrive", "dead-1")
+
+    result = await shell.run("redrive", "dead-1", "--list", "--wait")
+
+    assert (result.exit_code, "RUNNING" in result.stdout) == (0, True)
+    assert "--wait has no effect with --list" in result.stderr
+
+
 async def test_cancel_with_list_cancels_and_lists(shell, dead):
     await shell.text("redrive", "dead-1")
 
@@ -64,7 +74,7 @@ async def test_cancel_with_list_cancels_and_lists(shell, dead):
 
 @pytest.mark.parametrize(
     ("options", "shown"),
-    [("--list", "COMPLETED"), ("--cancel --list", "CANCELLED"), ("--cancel", '"ApproximateNumberOfMessagesMoved": 0')],
+    [("--cancel --list", "CANCELLED"), ("--cancel", '"ApproximateNumberOfMessagesMoved": 0')],
 )
 async def test_wait_lasts_until_the_task_has_ended(shell, dead, monkeypatch, options, shown):
     await shell.text("redrive", "dead-1")
@@ -85,7 +95,6 @@ async def test_wait_lasts_until_the_task_has_ended(shell, dead, monkeypatch, opt
     [
         ("--list", ""),
         ("--list --to orders --rate 2", "--to and --rate have no effect with --list"),
-        ("--list --wait", "--wait has no effect while no move task"),
         ("--list --cancel", "--cancel has no effect while no move task"),
     ],
 )
