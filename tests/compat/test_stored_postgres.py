@@ -72,6 +72,20 @@ def test_webhooks_get_the_copies_that_waited(name, postgres, tmp_path):
         check_webhooks(server, receiver, expected["webhooks"])
 
 
+def test_a_server_whose_user_does_not_own_the_schema_serves_it_as_it_is(postgres, tmp_path):
+    expected, settings = copy_sample(SCHEMAS / NAMES[-1], tmp_path), restore(postgres, NAMES[-1])
+    with psycopg.connect(settings["postgres"], autocommit=True) as owner:
+        owner.execute("""CREATE ROLE guest LOGIN; GRANT USAGE ON SCHEMA cqs TO guest;
+            GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA cqs TO guest""")
+        settings["postgres"] = settings["postgres"].replace("//postgres@", "//guest@")
+
+        with Server(tmp_path, settings, now_ms=expected["stopped_ms"] + 1_000) as server:
+            check_topics(server, expected["topics"])
+            check_others(server)
+
+        assert owner.execute("SELECT migrations FROM cqs.schema_version").fetchall() == [(1,)]
+
+
 async def prepare(address):
     connection = Connection(url.parse(address, "cqs", {}))
     try:
