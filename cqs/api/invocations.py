@@ -62,7 +62,11 @@ def _digest(value: object) -> bytes:
 
 
 def identify_messages(
-    head: Head, caller: Caller, queue_uid: int, entries: Sequence[SendMessageRequest | SendMessageBatchRequestEntry]
+    head: Head,
+    caller: Caller,
+    queue_uid: int,
+    entries: Sequence[SendMessageRequest | SendMessageBatchRequestEntry],
+    attempt: int = 1,
 ) -> list[tuple[Invocation, bytes]] | None:
     """Returns the identity of each message of a send with the MD5 of its body, or None if the call has no id or is not
     valid Unicode. The answer needs that MD5 anyway, so the key covers it in place of the body."""
@@ -85,7 +89,7 @@ def identify_messages(
         digest.update(_encode((call_id, caller.account, caller.user_id, queue_uid, contents)))
     except UnicodeEncodeError:
         return None
-    key, attempt = digest.digest(), parse_attempt(head.get(ATTEMPTS, b""))
+    key = digest.digest()
     if len(contents) == 1:
         return [(Invocation(key, attempt), contents[0][0])]
     key = key[:-1]

@@ -28,7 +28,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Collection, Coroutine, Sequence
 from functools import partial
-from itertools import chain, islice
+from itertools import islice
 from time import perf_counter_ns
 from typing import Any, Protocol
 
@@ -48,7 +48,7 @@ from cqs.api.invocations import ATTEMPTS, identify_messages, identify_receives, 
 from cqs.api.operations import BY_NAME, BY_TARGET, Operation
 from cqs.api.parking import Parked, Parking
 from cqs.api.protocol.codec import REQUEST_ID
-from cqs.api.protocol.json import JsonCodec
+from cqs.api.protocol.json import CONTENT_TYPE_FIELD
 from cqs.api.request import HELD, SLICE_BYTES, VIEW, Head, Reply, Request
 from cqs.auth.credentials import KeysOutdated
 from cqs.errors import CqsError, QueueDoesNotExist, SqsError
@@ -58,7 +58,6 @@ from cqs.service import delete, receive, send
 from cqs.service.engine import Engine
 from cqs.service.pools.rules import KEY
 from cqs.shapes.messages import ReceiveMessageResult
-from cqs.shapes.shape import Shape
 from cqs.util.eager import Run, run_eagerly
 from cqs.util.fair_semaphore import Permit
 
@@ -71,10 +70,10 @@ _RECEIVE = BY_NAME["ReceiveMessage"]
 _SENDS, _DELETES = ("SendMessage", "SendMessageBatch"), ("DeleteMessage", "DeleteMessageBatch")
 _BATCHES = ("SendMessageBatch", "DeleteMessageBatch")
 _OPERATIONS = {target: one for target, one in BY_TARGET.items() if one.name in (*_SENDS, *_DELETES, _RECEIVE.name)}
-_write_result = JsonCodec(is_query_mode=False).write_result
+_encode = msgspec.json.Encoder().encode
 """Encodes a result, which is the same with and without x-amzn-query-mode."""
-_Output = Shape | CqsError | None
-"""The result or error of one call."""
+_Output = bytes | CqsError | None
+"""The encoded result or the error of one call. None stands for a result without a body."""
 _Serving = Coroutine[object, None, None]
 """Performs and answers calls, once it is started."""
 
@@ -147,7 +146,7 @@ class Pipeline:
         operation, body = self._operations.get(head.get(b"x-amz-target", b"")), request.body
         if operation is None or request.target != b"/" or len(body) > UNCOUNTED_BYTES or b"origin" in head:
             return False
-        if self._engine.tuning.is_retry_dedup_on and parse_attempt(head.get(ATTEMPTS, b"")) > 1:
+        if parse_attempt(head.get(ATTEMPTS, b"")) > 1 and self._engine.tuning.is_retry_dedup_on:
             return False  # A retry may have to wait for its first attempt.
         try:
             given: Any = operation.decoder.decode(body)
@@ -382,18 +381,19 @@ class Pipeline:
     async def _commit(self, writes: Sequence[_Write], acting: Awaitable[list[_Output]], started_ns: int) -> None:
         """Awaits the write, and answers its calls. What `acting` raises fails all the calls; an error among its outputs
         fails only that call."""
-        groups, next_id = [write.group for write in writes], self._dispatcher.request_ids.next
+        groups, request_ids = [write.group for write in writes], self._dispatcher.request_ids.encoded
         replies: list[list[Reply]] = []
         try:
             outputs = iter(await acting)
             for group in groups:
-                replies.append([])
-                for call in list(group.calls):
+                own: list[Reply] = []
+                replies.append(own)
+                for call in group.calls:
                     output = next(outputs)
-                    if isinstance(output, CqsError):
-                        self._reject(_split_off(group, call), output, started_ns)
+                    if output is None or isinstance(output, bytes):
+                        own.append(Reply(200, [(REQUEST_ID, next(request_ids)), CONTENT_TYPE_FIELD], output or b""))
                     else:
-                        replies[-1].append(_write_result(group.operation, output, next_id(), None))
+                        self._reject(_split_off(group, call), output, started_ns)
         except Exception as error:
             for group in groups:
                 self._reject(group, error, started_ns)
@@ -427,16 +427,17 @@ class Pipeline:
             shares = await receive.receive_for_all(engine, queue, options, len(group.calls), on_empty=on_empty)
             if 0 < len(shares) < len(group.calls):
                 _move_to_front(group, shares)
-            found = iter(messages.to_messages(given, list(chain.from_iterable(shares.values()))))
+            deliveries: list[receive.Delivery] = []
             for own in shares.values():
-                output = list(islice(found, len(own)))
+                deliveries += own
+            found, end, request_ids = messages.to_messages(given, deliveries), 0, dispatcher.request_ids.encoded
+            for own in shares.values():
+                start, end = end, end + len(own)
+                body = _encode(ReceiveMessageResult(messages=found[start:end]))
                 release = partial(receive.release, engine, queue, own) if own else None
-                reply = _write_result(
-                    _RECEIVE, ReceiveMessageResult(messages=output), dispatcher.request_ids.next(), release
-                )
-                if len(reply.body) > SLICE_BYTES:
-                    dispatcher.hold_answer(group.calls[len(replies)].request.client, permit.key, len(reply.body), own)
-                replies.append(reply)
+                if len(body) > SLICE_BYTES:
+                    dispatcher.hold_answer(group.calls[len(replies)].request.client, permit.key, len(body), own)
+                replies.append(Reply(200, [(REQUEST_ID, next(request_ids)), CONTENT_TYPE_FIELD], body, release))
         except Exception as error:
             self._answer(group, replies, started_ns)
             self._reject(group, messages.to_receive_error(error, options), started_ns)
@@ -470,8 +471,8 @@ class Pipeline:
         if dispatcher.is_logging_requests:
             for call, reply in zip(calls, replies, strict=True):
                 log_request(call.request, dict(reply.headers)[REQUEST_ID].decode(), action, call.caller, reply.status)
-        for call, reply in zip(calls, replies, strict=True):
-            call.connection.answer(dispatcher.add_view(reply) if VIEW in call.head else reply)
+        for index, call in enumerate(calls):
+            call.connection.answer(dispatcher.add_view(replies[index]) if VIEW in call.head else replies[index])
 
     def _reject(self, group: _Group, error: Exception, started_ns: int) -> None:
         if self._dispatcher.may_pass_on(error, group.operation.name):
@@ -555,23 +556,23 @@ def _to_send_outputs(
             if write.group.is_batch:
                 entries = call.given.entries
                 own = batches.report_batch(engine, list(islice(sent, len(entries))))
-                outputs.append(batches.to_send_batch_result(entries, own, []))
+                outputs.append(_encode(batches.to_send_batch_result(entries, own, [])))
             else:
                 one = next(sent)
-                outputs.append(one if isinstance(one, SqsError) else messages.to_send_result(call.given, one))
+                outputs.append(_encode(messages.to_send_result(call.given, one)) if isinstance(one, send.Sent) else one)
     return outputs
 
 
 def _to_delete_outputs(writes: Sequence[_Write], results: Sequence[delete.Errors | CqsError]) -> list[_Output]:
     outputs: list[_Output] = []
     for write, result in zip(writes, results, strict=True):
-        if isinstance(result, CqsError):
+        if not isinstance(result, list):
             outputs += [result] * len(write.group.calls)
         elif write.group.is_batch:
             errors = iter(result)
             for call in write.group.calls:
                 ids = [entry.id for entry in call.given.entries]
-                outputs.append(batches.to_delete_batch_result(ids, list(islice(errors, len(ids)))))
+                outputs.append(_encode(batches.to_delete_batch_result(ids, list(islice(errors, len(ids))))))
         else:
             outputs += result
     return outputs

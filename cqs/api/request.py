@@ -4,7 +4,8 @@ verified over what was received, and so that the fast path and aiohttp can be co
 from __future__ import annotations
 
 import random
-from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Mapping
+from itertools import count
 from typing import Protocol
 
 import msgspec
@@ -133,22 +134,21 @@ def read_held_ms(head: Head) -> int:
     return int(digits) if digits.isdigit() else 0
 
 
-_COUNTER_BITS = 48
+_COUNTER_MIN = 10**11
+"""The least number of twelve digits."""
 
 
 class RequestIds:
     """Generates one ID for every reply, to find its request in the log. In the form of a UUID: the first part is random
-    per process, the last part is a counter."""
+    per process, the last part is a decimal counter. `encoded` yields the same IDs as bytes."""
 
-    __slots__ = ("_count", "_start")
+    __slots__ = ("encoded",)
 
     def __init__(self, rng: random.Random) -> None:
         number = rng.getrandbits(80)
-        self._start = (
-            f"{number >> 48:08x}-{number >> 32 & 0xFFFF:04x}-{number >> 16 & 0xFFFF:04x}-{number & 0xFFFF:04x}-"
-        )
-        self._count = rng.getrandbits(_COUNTER_BITS - 8)
+        start = f"{number >> 48:08x}-{number >> 32 & 0xFFFF:04x}-{number >> 16 & 0xFFFF:04x}-{number & 0xFFFF:04x}"
+        form = f"{start}-%d".encode()
+        self.encoded: Iterator[bytes] = map(form.__mod__, count(_COUNTER_MIN + rng.getrandbits(36)))
 
     def next(self) -> str:
-        self._count += 1
-        return self._start + self._count.to_bytes(_COUNTER_BITS // 8).hex()
+        return next(self.encoded).decode()

@@ -21,7 +21,8 @@ from cqs.queue import Settings
 NUMBER = re.compile(r"[+-]?(\d+(\.\d*)?|\.\d+)([eE][+-]?\d{1,4})?", re.ASCII)
 """Matches the value of a Number attribute. The pattern is unambiguous, so that matching takes linear time: a value has
 up to a million digits."""
-_PLAIN = b"\t\n\r" + bytes(range(0x20, 0x7F))
+_MASK_CONTROLS = bytes(byte if byte >= 0x20 or byte in b"\t\n\r" else 0xFF for byte in range(256))
+"""A table that changes the ASCII characters that a message must not have, and no others."""
 ID_RULE = "can only include alphanumeric and punctuation characters. 1 to 128 in length."
 
 
@@ -138,7 +139,7 @@ def _check_trace_header(text: str) -> None:
 
 
 def _check_text(text: str) -> None:
-    if text.isascii() and not text.encode().translate(None, _PLAIN):
+    if text.isascii() and (raw := text.encode()).translate(_MASK_CONTROLS) == raw:
         return
     if limits.BAD_CHARACTER.search(text):
         raise InvalidMessageContents

@@ -76,7 +76,7 @@ def to_send_result(request: SendMessageRequest, sent: send.Sent) -> SendMessageR
         md5_of_message_body=sent.md5_of_body,
         md5_of_message_attributes=sent.md5_of_attributes,
         md5_of_message_system_attributes=sent.md5_of_system_attributes if request.message_system_attributes else "",
-        sequence_number=format_sequence(sent.sequence),
+        sequence_number=format_sequence(sent.sequence) if sent.sequence else "",
     )
 
 
@@ -159,7 +159,8 @@ def identify(
 ) -> Sequence[tuple[Invocation, bytes] | None]:
     """Returns what `parse_message` needs to make a retry of each message known. FIFO sends have their own ids."""
     is_needed = context.engine.tuning.is_retry_dedup_on and not queue.settings.is_fifo
-    return (is_needed and identify_messages(context.head, context.caller, queue.uid, entries)) or [None] * len(entries)
+    head, attempt = context.head, parse_attempt(context.head.get(ATTEMPTS, b""))
+    return (is_needed and identify_messages(head, context.caller, queue.uid, entries, attempt)) or [None] * len(entries)
 
 
 def parse_message(

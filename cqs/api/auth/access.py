@@ -61,11 +61,11 @@ class OpenAccess:
         text = head.get(b"authorization")
         if text is None:
             return self._identify(_join_parameters(request, head))
-        start = text[: text.find(b"/") + 1]
-        caller = self._starts.get(start)
+        start, slash, _ = text.partition(b"/")
+        caller = self._starts.get(start) if slash else None
         if caller is None:
             caller = self._identify(text)
-            if len(self._starts) < CALLERS_CACHED_MAX and _KEY.search(start):
+            if len(self._starts) < CALLERS_CACHED_MAX and slash and _KEY.search(start + slash):
                 self._starts[start] = caller
         return caller
 

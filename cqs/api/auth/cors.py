@@ -66,7 +66,7 @@ class Origins:
                 raise OriginRefused(origin.decode("latin-1")[:200])
         elif head.get(b"sec-fetch-site", b"none") != b"none":
             raise OriginRefused("")
-        elif self._unsigned is not Unsigned.NOWHERE and method == b"GET":
+        elif method == b"GET" and self._unsigned is not Unsigned.NOWHERE:
             self._check_host(head.get(b"host", b"").lower())
 
     def _check_host(self, host: bytes) -> None:

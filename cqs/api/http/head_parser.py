@@ -7,7 +7,8 @@ request is one for aiohttp, valid or not. An offer to upgrade, which the JDK's c
 ignored (RFC 9110, 7.8).
 
 A client sends the same field names each time. So these are checked once, and then written into a pattern of their own,
-which parses a head in a single pass.
+which parses a head in a single pass. Some SDKs also begin each head with the same lines, up to the signature. Such a
+start is parsed only when it is new.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Sequence
 from functools import cache, lru_cache
+from itertools import zip_longest
 
 import msgspec
 
@@ -22,6 +24,7 @@ from cqs.api.http.limits import HttpLimits
 
 _REQUEST_LINE = rb"POST (/|/(?:queue|(?:queue/[a-z0-9-]{1,32}/)?[0-9]{12})/[A-Za-z0-9_.-]{1,80}) HTTP/1\.1\r\n"
 _FIELD_LINE = rb"%b: *+([ -~]*+)(?<! )\r\n"
+_EMPTY_LINE = rb"\r\n"
 _NAME = rb"[A-Za-z0-9_-]++"
 _find_names = re.compile(rb"\r\n([^:\r]*+):").findall
 _SPECIAL_FIELDS = frozenset({b"transfer-encoding", b"content-encoding", b"te", b"trailer", b"proxy-connection"})
@@ -32,6 +35,11 @@ _LAYOUTS_MAX = 128
 _NAMES_BYTES_MAX, USES_BEFORE_COMPILING = 1_024, 64
 """A list of field names gets its own pattern only up to this size, and after this many uses. Compiling takes
 milliseconds, which a client must not be able to cause with each request."""
+_VARYING = frozenset(
+    {b"authorization", b"amz-sdk-invocation-id", b"content-length", b"traceparent", b"x-amzn-trace-id"}
+)
+"""The fields that differ between a client's requests. A head's start is all before the first of them."""
+_START_FIELDS_MIN, _START_BYTES_MAX, _STARTS_MAX = 3, 4_096, 256
 HEAD_END = b"\r\n\r\n"
 _Match = Callable[[bytes, int, int], re.Match[bytes] | None]
 
@@ -57,11 +65,17 @@ class HeadParser:
 
     def parse(self, raw: bytes) -> SimpleHead | None:
         """Returns the head that these bytes begin with. None: it is incomplete, or its request is not simple."""
-        match = self._layout.match(raw, 0, self._limits.header_bytes_max) or self._match_any(raw)
-        if match is None:
+        layout, size_max = self._layout, self._limits.header_bytes_max
+        start = layout.separator and _parse_start(layout, raw[: raw.find(layout.separator, 0, _START_BYTES_MAX) + 2])
+        if start and (match := layout.match_rest(raw, start.size, size_max)):
+            target, fields = start.target, start.fields.copy()
+            fields.update(zip(layout.rest_names, match.groups()))  # noqa: B905
+        elif match := layout.match(raw, 0, size_max) or self._match_any(raw):
+            parts, layout = match.groups(), self._layout
+            target, fields = parts[0], dict(zip(layout.names, parts[1:]))  # noqa: B905
+        else:
             return None
-        parts, layout, is_continue_expected = match.groups(), self._layout, False
-        fields = dict(zip(layout.names, parts[1:]))  # noqa: B905
+        is_continue_expected = False
         if layout.has_options:
             expected = fields.get(b"expect", b"").lower()
             if expected not in _EXPECTED or fields.get(b"connection", b"keep-alive").lower() not in _PERSISTENT:
@@ -69,9 +83,9 @@ class HeadParser:
             is_continue_expected = bool(expected)
         digits = fields[b"content-length"]
         if digits.isdigit() and len(digits) <= _LENGTH_DIGITS_MAX:
-            start, length = match.end(), int(digits)
+            end, length = match.end(), int(digits)
             if length <= self._limits.body_bytes_max:
-                return SimpleHead(parts[0], fields, start, start + length, is_continue_expected)
+                return SimpleHead(target, fields, end, end + length, is_continue_expected)
         return None
 
     def _match_any(self, raw: bytes) -> re.Match[bytes] | None:
@@ -86,20 +100,52 @@ class HeadParser:
 
 
 class _Layout:
-    """Holds the field names of a simple request, in their order. `match` fails for all heads until it is compiled."""
+    """Holds the field names of a simple request, in their order. The patterns fail for all heads until they are
+    compiled. Then either `match` parses a whole head, or `separator` marks the end of its start, and the two parts have
+    a pattern each."""
 
-    __slots__ = ("_uses", "_written", "has_options", "match", "names")
+    __slots__ = (
+        "_uses", "_written", "has_options", "match", "match_rest", "match_start", "names", "rest_names", "separator",
+    )  # fmt: skip
 
     def __init__(self, written: tuple[bytes, ...]) -> None:
         self._written, self._uses = written, 0
         self.names = tuple(name.lower() for name in written)
         self.has_options = b"expect" in self.names or b"connection" in self.names
         self.match: _Match = _match_nothing
+        self.match_start = self.match_rest = self.match
+        self.rest_names, self.separator = self.names, b""
 
     def count_use(self) -> None:
         self._uses += 1
         if self._uses == USES_BEFORE_COMPILING and sum(map(len, self._written)) <= _NAMES_BYTES_MAX:
-            self.match = _compile(self._written)
+            self._compile()
+
+    def _compile(self) -> None:
+        at = next(index for index, name in enumerate(self.names) if name in _VARYING)
+        if at < _START_FIELDS_MIN:
+            self.match = _compile(_REQUEST_LINE, self._written, _EMPTY_LINE)
+        else:
+            self.match_start = _compile(_REQUEST_LINE, self._written[:at], rb"\Z")
+            self.match_rest = _compile(b"", self._written[at:], _EMPTY_LINE)
+            self.rest_names, self.separator = self.names[at:], b"\r\n%b:" % self._written[at]
+
+
+class _Start(msgspec.Struct, frozen=True, gc=False):
+    """Holds the start of a head. The later fields are among `fields`, with empty values."""
+
+    target: bytes
+    fields: dict[bytes, bytes]
+    size: int
+
+
+@lru_cache(_STARTS_MAX)
+def _parse_start(layout: _Layout, raw: bytes) -> _Start | None:
+    match = layout.match_start(raw, 0, len(raw))
+    if match is None:
+        return None
+    parts = match.groups()
+    return _Start(parts[0], dict(zip_longest(layout.names, parts[1:], fillvalue=b"")), len(raw))
 
 
 _match_nothing = re.compile(rb"(?!)").match
@@ -116,11 +162,11 @@ def _find_layout(written: tuple[bytes, ...]) -> _Layout | None:
     return layout if is_simple and is_valid and distinct.isdisjoint(_SPECIAL_FIELDS) else None
 
 
-def _compile(names: Sequence[bytes]) -> _Match:
-    """Matches a head whose field names match these patterns. Its groups: the target, then each field's value."""
-    return re.compile(_REQUEST_LINE + b"".join(_FIELD_LINE % name for name in names) + rb"\r\n").match
+def _compile(before: bytes, names: Sequence[bytes], after: bytes) -> _Match:
+    """Matches fields whose names match these patterns, between two other patterns. Each field's value is a group."""
+    return re.compile(before + b"".join(_FIELD_LINE % name for name in names) + after).match
 
 
 @cache
 def _compile_any(count: int) -> _Match:
-    return _compile([_NAME] * count)
+    return _compile(_REQUEST_LINE, [_NAME] * count, _EMPTY_LINE)

@@ -14,6 +14,7 @@ import asyncio
 from collections.abc import Callable
 from email.utils import formatdate
 from http import HTTPStatus
+from math import inf
 
 from msgspec.structs import replace
 
@@ -21,27 +22,33 @@ from cqs.api.request import SLICE_BYTES, Reply
 
 SERVER = "cqs"
 _STATUS_LINES = {status.value: f"HTTP/1.1 {status.value} {status.phrase}\r\n".encode() for status in HTTPStatus}
-_SERVER_FIELD = f"Server: {SERVER}\r\nContent-Length: ".encode()
+_END = f"Server: {SERVER}\r\nContent-Length: %d\r\nDate: %b\r\n\r\n%b".encode()
+_ANY = b"%b%b" + _END
+_USUAL = _STATUS_LINES[200] + b"%b: %b\r\n%b: %b\r\n" + _END
+"""The form of nearly every response, whose own fields are the request's id and the content's type."""
 
 
 class ReplyWriter:
     """Serializes replies as HTTP for all connections of a process. The Date header is recomputed once per second."""
 
     def __init__(self) -> None:
-        self._date_s = -1.0
-        self._end = b""
+        self._date = b""
+        self._next_date_s = -inf
 
     def serialize(self, reply: Reply, now_s: float, length: int = 0) -> bytes:
         """Returns the head and the first slice of the body. `now_s` may be of any monotonic clock. `length` is that of
         the whole body, and is needed if part of it is still to come from another server."""
-        if now_s - self._date_s >= 1 or self._date_s < 0:
-            self._date_s = float(int(now_s))
-            self._end = f"\r\nDate: {formatdate(usegmt=True)}\r\n\r\n".encode()
-        parts = [_STATUS_LINES[reply.status]]
-        for name, value in reply.headers:
-            parts += name, b": ", value, b"\r\n"
-        parts += _SERVER_FIELD, b"%d" % (length or len(reply.body)), self._end, reply.body[:SLICE_BYTES]
-        return b"".join(parts)
+        if now_s >= self._next_date_s:
+            self._date, self._next_date_s = formatdate(usegmt=True).encode(), now_s // 1 + 1
+        headers, body = reply.headers, reply.body
+        length = length or len(body)
+        if length > SLICE_BYTES:
+            body = body[:SLICE_BYTES]
+        if reply.status == 200 and len(headers) == 2:
+            (name, value), (other_name, other_value) = headers
+            return _USUAL % (name, value, other_name, other_value, length, self._date, body)
+        fields = b"".join([b"%b: %b\r\n" % field for field in headers])
+        return _ANY % (_STATUS_LINES[reply.status], fields, length, self._date, body)
 
 
 def announce_close(reply: Reply) -> Reply:

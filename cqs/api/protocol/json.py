@@ -20,6 +20,7 @@ from cqs.errors import MissingParameter
 from cqs.shapes.shape import Shape
 
 CONTENT_TYPE = b"application/x-amz-json-1.0"
+CONTENT_TYPE_FIELD = b"Content-Type", CONTENT_TYPE
 
 _MISSING = re.compile(r"Object missing required field `(\w+)`(?: - at `\$(.*)`)?")
 _NULL = re.compile(r"Expected `.*`, got `null` - at `\$(.*)\.(\w+)`")
@@ -58,13 +59,13 @@ class JsonCodec:
         self, operation: Operation, output: Shape | None, request_id: str, undelivered: Undelivered
     ) -> Reply:
         body = b"" if output is None else _encoder.encode(output)
-        return Reply(200, [(REQUEST_ID, request_id.encode()), (b"Content-Type", CONTENT_TYPE)], body, undelivered)
+        return Reply(200, [(REQUEST_ID, request_id.encode()), CONTENT_TYPE_FIELD], body, undelivered)
 
     def write_error(self, entry: WireError, text: str, request_id: str) -> Reply:
         is_own_status = self._is_query_mode or entry.is_http or not entry.is_sender
         headers = [
             (REQUEST_ID, request_id.encode()),
-            (b"Content-Type", CONTENT_TYPE),
+            CONTENT_TYPE_FIELD,
             (b"x-amzn-query-error", f"{entry.query_code};{entry.fault}".encode()),
         ]
         body = _encoder.encode(_ErrorBody(type_=entry.json_type, message=text))

@@ -122,25 +122,30 @@ class Attempts:
         """Records a take under the keys of its calls. Returns as `keep`."""
         request, superseded = take.request, []
         each = request.count_max // len(request.invocations)
-        for invocation, start in zip(request.invocations, range(0, len(take.addresses), each), strict=False):
-            if invocation is None:
+        end, hidden_until_ms = 0, request.compute_deadline_ms(take.taken_ms)
+        for invocation in request.invocations:
+            start, end = end, end + each
+            if invocation is None or not (own := take.addresses[start:end]):
                 continue
-            call, own = self._touch(invocation.key, take.taken_ms), take.addresses[start : start + each]
+            call = self._touch(invocation.key, take.taken_ms)
             if invocation.attempt < call.newest and call.outstanding:
                 call.outstanding -= 1
                 superseded += own
             else:
                 call.holder = call.newest if call.holder < invocation.attempt == call.newest else ATTEMPT_MAX
-                call.addresses, call.last_number = own, take.last_number
-                call.hidden_until_ms = request.compute_deadline_ms(take.taken_ms)
+                call.addresses, call.last_number, call.hidden_until_ms = own, take.last_number, hidden_until_ms
         return superseded
 
     def _touch(self, key: bytes, seen_ms: int) -> _Call:
         """Returns the call with this key, which may be new, and makes it the last to be dropped."""
-        call = self._calls[key] = self._calls.pop(key, _Call(seen_ms))
-        call.seen_ms = seen_ms
-        if len(self._calls) > CALLS_MAX:
-            self._calls.popitem(last=False)
+        calls = self._calls
+        if key in calls:
+            calls.move_to_end(key)
+            calls[key].seen_ms = seen_ms
+            return calls[key]
+        call = calls[key] = _Call(seen_ms)
+        if len(calls) > CALLS_MAX:
+            calls.popitem(False)
         return call
 
     def _trim(self, now_ms: int) -> None:

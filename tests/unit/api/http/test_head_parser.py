@@ -61,6 +61,24 @@ def test_anything_unusual_is_left_to_aiohttp(parse, lines):
     assert parse(HEAD % (lines + b"\r\n")) is None
 
 
+def test_a_known_start_changes_nothing_in_what_a_head_means():
+    usual = b"POST / HTTP/1.1\r\nHost: a\r\nA: b\r\nB: c\r\nAuthorization: d\r\nContent-Length: 1\r\n\r\n"
+    limits = HttpLimits()
+    heads = [usual[:end] for end in range(len(usual))]
+    heads += [
+        usual[:at] + byte + usual[at + 1 :] for at in range(len(usual)) for byte in (b"", b"x", b" ", b"\n", b"\0")
+    ]
+    heads += [usual.replace(b"A: b", b"A: " + b"b" * size) for size in (5_000, limits.header_bytes_max)]
+    heads += [usual.replace(b"B: c", b"Content-Length: 2\r\n"), usual.replace(b"POST /", b"POST /queue/orders")]
+    parser = HeadParser(limits)
+    first = [parser.parse(usual) for _ in range(USES_BEFORE_COMPILING + 2)]
+
+    for head in heads:
+        assert parser.parse(usual) == first[0]
+        assert parser.parse(head) == HeadParser(limits).parse(head), head
+    assert first[-1] == first[0] and list(first[-1].fields) == list(first[0].fields)
+
+
 @pytest.mark.parametrize("head", [b"\r\n\r\n", b"POST / HTTP/1.1\r\n\r\n", b"POST / HTTP/1.1\r\nHost: a\r\n\r\n"])
 def test_host_and_length_are_needed(parse, head):
     assert parse(head) is None
