@@ -66,7 +66,7 @@ CALLS_MAX = 128
 MESSAGES_MAX = 40
 """The most messages of a group, which is admitted as one call. So many messages of the largest size fit into the
 smallest budget for answers."""
-_RECEIVE = BY_NAME["ReceiveMessage"]
+_RECEIVE, _DELETE = BY_NAME["ReceiveMessage"], BY_NAME["DeleteMessage"]
 _SENDS, _DELETES = ("SendMessage", "SendMessageBatch"), ("DeleteMessage", "DeleteMessageBatch")
 _BATCHES = ("SendMessageBatch", "DeleteMessageBatch")
 _OPERATIONS = {target: one for target, one in BY_TARGET.items() if one.name in (*_SENDS, *_DELETES, _RECEIVE.name)}
@@ -146,7 +146,8 @@ class Pipeline:
         operation, body = self._operations.get(head.get(b"x-amz-target", b"")), request.body
         if operation is None or request.target != b"/" or len(body) > UNCOUNTED_BYTES or b"origin" in head:
             return False
-        if parse_attempt(head.get(ATTEMPTS, b"")) > 1 and self._engine.tuning.is_retry_dedup_on:
+        is_retry = operation is not _DELETE and parse_attempt(head.get(ATTEMPTS, b"")) > 1
+        if is_retry and self._engine.tuning.is_retry_dedup_on:
             return False  # A retry may have to wait for its first attempt.
         try:
             given: Any = operation.decoder.decode(body)

@@ -30,9 +30,7 @@ class MetricsListener:
     def sent(self, queue: Queue, messages: Sequence[Message]) -> None:
         stats = self._by_uid.get(queue.uid) or self._queues.meet(queue)
         stats.sent += len(messages)
-        stats.count_sizes(
-            [len(one.body) if one.body.isascii() and not one.attributes else one.size for one in messages]
-        )
+        stats.count_sizes(messages)
 
     def deduplicated(self, queue: Queue, addresses: Sequence[int]) -> None:
         self._of(queue).deduplicated += len(addresses)

@@ -16,6 +16,7 @@ from __future__ import annotations
 from collections.abc import Callable, Container, Iterator, Sequence
 from fnmatch import fnmatchcase
 
+from cqs.message import Message
 from cqs.metrics.declarations import QUEUE_COUNTERS
 from cqs.metrics.histogram import CallTimes, MessageTimes
 from cqs.metrics.timeseries import Ring
@@ -85,12 +86,13 @@ class QueueStats:
         order."""
         return [*self.send_times.look(), *self.receive_times.look(), *self.delete_times.look()]
 
-    def count_sizes(self, sizes: Sequence[int]) -> None:
+    def count_sizes(self, messages: Sequence[Message]) -> None:
         """Adds the sizes of sent messages, in bytes, to their histogram."""
-        for size in sizes:
+        for message in messages:
+            size = len(message.body) if message.body.isascii() and not message.attributes else message.size
             slot = (size - 1).bit_length()
             self.sizes[slot if slot < SIZE_SLOTS else -1] += 1
-        self.size_total += sum(sizes)
+            self.size_total += size
 
 
 PLACES = 500

@@ -97,7 +97,7 @@ async def delete_all(engine: Engine, parts: Sequence[Part]) -> list[Errors | Cqs
     took_ns, now_ms = perf_counter_ns() - started_ns, engine.clock.now_ms()
     for number, current in zip(writes, currents, strict=True):
         queue, handles, receipts = parts[number]
-        if isinstance(current, CqsError):
+        if not isinstance(current, Queue):
             results[number] = current
         elif current is not queue and current.storage_id != queue.storage_id:  # purged meanwhile
             (results[number],) = await delete_all(engine, [(current, handles, receipts)])

@@ -6,6 +6,7 @@ The common case, an ASCII body, is accepted without a regex search: `isascii` an
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from decimal import Decimal, InvalidOperation
 from hashlib import sha256
 
@@ -65,14 +66,9 @@ def check(given: MessageInput, settings: Settings) -> None:
     _check_text(body)
     if given.trace_header is not None:
         _check_trace_header(given.trace_header)
-    if len(given.attributes) > limits.ATTRIBUTES_MAX:
-        raise InvalidParameterValue(
-            f"Number of message attributes [{len(given.attributes)}] exceeds the allowed maximum "
-            f"[{limits.ATTRIBUTES_MAX}]."
-        )
-    for attribute in given.attributes:
-        check_attribute(attribute)
-    if size_of(given) > settings.message_size_max:
+    if given.attributes:
+        _check_attributes(given.attributes)
+    if (size_of(given) if given.attributes or not body.isascii() else len(body)) > settings.message_size_max:
         raise InvalidParameterValue(
             f"One or more parameters are invalid. Reason: Message must be shorter than "
             f"{settings.message_size_max} bytes."
@@ -143,6 +139,15 @@ def _check_text(text: str) -> None:
         return
     if limits.BAD_CHARACTER.search(text):
         raise InvalidMessageContents
+
+
+def _check_attributes(attributes: Sequence[Attribute]) -> None:
+    if len(attributes) > limits.ATTRIBUTES_MAX:
+        raise InvalidParameterValue(
+            f"Number of message attributes [{len(attributes)}] exceeds the allowed maximum [{limits.ATTRIBUTES_MAX}]."
+        )
+    for attribute in attributes:
+        check_attribute(attribute)
 
 
 def check_attribute(attribute: Attribute) -> None:

@@ -191,7 +191,7 @@ async def _poll_shard(engine: Engine, queue: Queue, request: ReceiveRequest, tak
     for _ in _limit_takes(engine):
         began_s = engine.clock.monotonic_s()
         taken = await read_path.take(queue, take, request.is_cache_only)
-        if isinstance(taken, FromStore):
+        if not isinstance(taken, Taken):
             return _deliver(engine, queue, request, taken.received, started_ns, is_from_store=True)
         turns = None
         if request.turns > 1 and take.visibility_ms:

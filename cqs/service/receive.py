@@ -139,7 +139,10 @@ async def receive_for_all(
         return {0: deliveries}
     if polled.turns is not None:
         return _split_by_turn(polled)
-    return {start // each: deliveries[start : start + each] for start in range(0, len(deliveries), each)}
+    shares: dict[int, list[Delivery]] = {}
+    while deliveries:
+        shares[len(shares)], deliveries = deliveries[:each], deliveries[each:]
+    return shares
 
 
 def _split_by_turn(polled: Polled) -> dict[int, list[Delivery]]:

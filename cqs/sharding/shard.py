@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import lru_cache
+
 import msgspec
 
 from cqs.layout import derive_uid
@@ -9,9 +11,10 @@ from cqs.queue import GENERATION_BITS, Queue
 
 _DIGITS = "0123456789abcdefghijklmnopqrstuvwxyz"
 _ID_BITS = 64
+_SHARED_MAX = 4_096
 
 
-class Shard(msgspec.Struct, frozen=True, gc=False):
+class Shard(msgspec.Struct, frozen=True, gc=False, cache_hash=True):
     """A shard is the part of a queue that lives on one cache server. Its messages are stored and cached under
     `storage_id`, which changes with each purge (a new generation)."""
 
@@ -26,7 +29,13 @@ class Shard(msgspec.Struct, frozen=True, gc=False):
 
 def shard_of(queue: Queue) -> Shard:
     """Returns the shard that this value of the queue stands for."""
-    return Shard(queue.storage_id, queue.settings.is_fifo, queue.shard)
+    return _share_shard(queue.uid, queue.generation, queue.settings.is_fifo, queue.shard)
+
+
+@lru_cache(_SHARED_MAX)
+def _share_shard(uid: int, generation: int, is_fifo: bool, number: int) -> Shard:
+    """A call looks its shard up in many dictionaries, which find the same object without hashing or comparing it."""
+    return Shard((derive_uid(uid, number) if number else uid) << GENERATION_BITS | generation, is_fifo, number)
 
 
 def find_first(shard: Shard) -> Shard:

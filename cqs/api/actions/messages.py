@@ -130,8 +130,8 @@ def parse_receive(
     """Converts the parameters of a receive into the service's options. Raises InvalidParameterValue."""
     return ReceiveRequest(
         count_max=parameters.receive_count(request.max_number_of_messages),
-        visibility_ms=parameters.optional_visibility_ms(request.visibility_timeout),
-        wait_ms=parameters.wait_ms(request.wait_time_seconds),
+        visibility_ms=request.visibility_timeout and parameters.optional_visibility_ms(request.visibility_timeout),
+        wait_ms=request.wait_time_seconds and parameters.wait_ms(request.wait_time_seconds),
         attempt_id=(request.receive_request_attempt_id or "") if queue.settings.is_fifo else "",
         receiver_id=caller.sender_id,
         account=caller.account,

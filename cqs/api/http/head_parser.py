@@ -68,13 +68,14 @@ class HeadParser:
         layout, size_max = self._layout, self._limits.header_bytes_max
         start = layout.separator and _parse_start(layout, raw[: raw.find(layout.separator, 0, _START_BYTES_MAX) + 2])
         if start and (match := layout.match_rest(raw, start.size, size_max)):
-            target, fields = start.target, start.fields.copy()
-            fields.update(zip(layout.rest_names, match.groups()))  # noqa: B905
+            target, fields, groups = start.target, start.fields.copy(), layout.rest_groups
         elif match := layout.match(raw, 0, size_max) or self._match_any(raw):
-            parts, layout = match.groups(), self._layout
-            target, fields = parts[0], dict(zip(layout.names, parts[1:]))  # noqa: B905
+            layout = self._layout
+            target, fields, groups = match[1], layout.blank.copy(), layout.groups
         else:
             return None
+        for group, name in groups:
+            fields[name] = match[group]
         is_continue_expected = False
         if layout.has_options:
             expected = fields.get(b"expect", b"").lower()
@@ -105,7 +106,8 @@ class _Layout:
     a pattern each."""
 
     __slots__ = (
-        "_uses", "_written", "has_options", "match", "match_rest", "match_start", "names", "rest_names", "separator",
+        "_uses", "_written", "blank", "groups", "has_options", "match", "match_rest", "match_start", "names",
+        "rest_groups", "separator",
     )  # fmt: skip
 
     def __init__(self, written: tuple[bytes, ...]) -> None:
@@ -114,7 +116,10 @@ class _Layout:
         self.has_options = b"expect" in self.names or b"connection" in self.names
         self.match: _Match = _match_nothing
         self.match_start = self.match_rest = self.match
-        self.rest_names, self.separator = self.names, b""
+        self.blank = dict.fromkeys(self.names, b"")
+        self.groups = self.rest_groups = tuple(enumerate(self.names, 2))
+        """The number of each field's group in the pattern, with the field's name."""
+        self.separator = b""
 
     def count_use(self) -> None:
         self._uses += 1
@@ -128,7 +133,7 @@ class _Layout:
         else:
             self.match_start = _compile(_REQUEST_LINE, self._written[:at], rb"\Z")
             self.match_rest = _compile(b"", self._written[at:], _EMPTY_LINE)
-            self.rest_names, self.separator = self.names[at:], b"\r\n%b:" % self._written[at]
+            self.rest_groups, self.separator = tuple(enumerate(self.names[at:], 1)), b"\r\n%b:" % self._written[at]
 
 
 class _Start(msgspec.Struct, frozen=True, gc=False):

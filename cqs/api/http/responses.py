@@ -18,14 +18,16 @@ from math import inf
 
 from msgspec.structs import replace
 
+from cqs.api.protocol.codec import REQUEST_ID
+from cqs.api.protocol.json import CONTENT_TYPE_FIELD
 from cqs.api.request import SLICE_BYTES, Reply
 
 SERVER = "cqs"
 _STATUS_LINES = {status.value: f"HTTP/1.1 {status.value} {status.phrase}\r\n".encode() for status in HTTPStatus}
 _END = f"Server: {SERVER}\r\nContent-Length: %d\r\nDate: %b\r\n\r\n%b".encode()
 _ANY = b"%b%b" + _END
-_USUAL = _STATUS_LINES[200] + b"%b: %b\r\n%b: %b\r\n" + _END
-"""The form of nearly every response, whose own fields are the request's id and the content's type."""
+_JSON_RESULT = b"%b%b: %%b\r\n%b: %b\r\n%b" % (_STATUS_LINES[200], REQUEST_ID, *CONTENT_TYPE_FIELD, _END)
+"""The form of nearly every response."""
 
 
 class ReplyWriter:
@@ -45,8 +47,9 @@ class ReplyWriter:
         if length > SLICE_BYTES:
             body = body[:SLICE_BYTES]
         if reply.status == 200 and len(headers) == 2:
-            (name, value), (other_name, other_value) = headers
-            return _USUAL % (name, value, other_name, other_value, length, self._date, body)
+            (name, request_id), other = headers
+            if name is REQUEST_ID and other is CONTENT_TYPE_FIELD:
+                return _JSON_RESULT % (request_id, length, self._date, body)
         fields = b"".join([b"%b: %b\r\n" % field for field in headers])
         return _ANY % (_STATUS_LINES[reply.status], fields, length, self._date, body)
 

@@ -51,6 +51,7 @@ from cqs.receipt import first_receive_number
 from cqs.sharding.shard import Shard
 
 _ABSENT = ShardState(Residency.ABSENT, 0)
+_READY = Residency.READY
 _EPOCH_BITS = 53
 _FREE_BATCH = 10_000
 
@@ -185,7 +186,7 @@ class MemoryCache:
         if held is None:
             return self._kept_pops.remove(shard, addresses)
         now_ms = self._clock.now_ms()
-        if held.residency is Residency.READY:
+        if held.residency is _READY:
             if held.skips:
                 unknown = {one for one, entry in zip(addresses, held.lookup(addresses), strict=True) if entry is None}
                 held.skips.change -= len(unknown - self._find_removed(shard, addresses))

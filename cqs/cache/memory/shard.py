@@ -46,6 +46,7 @@ from cqs.sharding.shard import Shard
 
 PEEK_BATCH = 20_000
 _POPS_SWEEP_EVERY = 64
+_READY = Residency.READY
 
 
 async def page_of(
@@ -234,7 +235,7 @@ class MemoryShard:
     def _take_ready(self, request: TakeRequest, now_ms: int) -> Taken:
         ledger, order = self.ledger, self.ledger.order
         room = min(request.count_max, request.in_flight_max - ledger.in_flight)
-        if self.residency is not Residency.READY or not ledger.ready or room <= 0:
+        if self.residency is not _READY or not ledger.ready or room <= 0:
             return Taken(received=[], residency=self.residency, is_over_limit=ledger.in_flight >= request.in_flight_max)
         received: list[Received] = []
         dead: list[Received] = []

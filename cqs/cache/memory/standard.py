@@ -35,7 +35,9 @@ class StandardReadyQueue:
         self._ready = self._in_flight = self._left = self._parkings_left = 0
 
     def join(self, entry: Entry, now_ms: int) -> None:
-        self._arrived(entry, now_ms)
+        if self._tenants is not None or entry.group is not None:
+            self._tell_tenants(entry, now_ms)
+        self._ready += 1
         self._main.append(entry)
 
     def rejoin(self, entries: Sequence[Entry]) -> None:
@@ -93,7 +95,8 @@ class StandardReadyQueue:
     unlock = finish
 
     def fill(self, entry: Entry, now_ms: int) -> None:
-        self._arrived(entry, now_ms)
+        self._tell_tenants(entry, now_ms)
+        self._ready += 1
         self._filled.append(entry)
 
     def end_fill(self) -> None:
@@ -117,12 +120,11 @@ class StandardReadyQueue:
     def count_grouped(self) -> int:
         return 0 if self._tenants is None else self._ready - self._tenants.ungrouped
 
-    def _arrived(self, entry: Entry, now_ms: int) -> None:
+    def _tell_tenants(self, entry: Entry, now_ms: int) -> None:
         if self._tenants is None and entry.group is not None:
             self._begin_fairness(now_ms)
         if self._tenants is not None:
             self._tenants.arrived(entry)
-        self._ready += 1
 
     def _begin_fairness(self, now_ms: int) -> None:
         self._tenants = Tenants(self._ready, self._in_flight, now_ms)

@@ -33,8 +33,10 @@ class Tombstones:
         that spares them two look-ups in sets far larger than the processor's caches."""
         if now_ms >= self._turn_ms:
             self._turn(now_ms)
-        highest = self._highest
-        old = {entry.address for entry in entries if entry.address <= highest}
+        old = set()
+        for entry in entries:
+            if entry.address <= self._highest:
+                old.add(entry.address)
         return old and (old & self._now.get(shard, _NONE)) | (old & self._earlier.get(shard, _NONE))
 
     def add(self, shard: Shard, addresses: Collection[int], now_ms: int) -> None:
