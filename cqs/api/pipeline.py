@@ -37,7 +37,7 @@ import msgspec
 from cqs import limits
 from cqs.api import parking
 from cqs.api.actions import batches, messages, parameters
-from cqs.api.actions.message_attributes import find_trace_header
+from cqs.api.actions.message_attributes import TRACE_ID, find_trace_header
 from cqs.api.admission import weigh_entries
 from cqs.api.commit_delay import CommitDelay
 from cqs.api.context import get_queue
@@ -337,7 +337,7 @@ class Pipeline:
         needs_invocation = engine.tuning.is_retry_dedup_on and not queue.settings.is_fifo
         for call in group.calls:
             request_bytes += len(call.request.body)
-            trace_header = find_trace_header(call.head)
+            trace_header = find_trace_header(call.head) if TRACE_ID in call.head else None
             entries = _list_entries(call) if group.is_batch else (call.given,)
             identities = needs_invocation and identify_messages(call.head, call.caller, queue.uid, entries)
             for entry in entries:

@@ -16,6 +16,7 @@ from cqs.message import Attribute
 from cqs.shapes.messages import MessageAttributeValue
 
 TRACE_HEADER = "AWSTraceHeader"
+TRACE_ID = b"x-amzn-trace-id"
 _ALL = frozenset({"All", "*", ".*"})
 
 
@@ -42,7 +43,7 @@ def parse_trace_header(values: Mapping[str, MessageAttributeValue]) -> str:
 def find_trace_header(head: Head) -> str | None:
     """Returns the request's X-Amzn-Trace-Id. Proxies and agents add it unasked, so a bad one is ignored and fails no
     send."""
-    value = head.get(b"x-amzn-trace-id")
+    value = head.get(TRACE_ID)
     if not value or len(value) > limits.TRACE_HEADER_MAX or not value.isascii():
         return None
     text = value.decode().strip()

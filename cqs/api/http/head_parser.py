@@ -114,8 +114,7 @@ class _Layout:
         self._written, self._uses = written, 0
         self.names = tuple(name.lower() for name in written)
         self.has_options = b"expect" in self.names or b"connection" in self.names
-        self.match: _Match = _match_nothing
-        self.match_start = self.match_rest = self.match
+        self.match = self.match_start = self.match_rest = _match_nothing
         self.blank = dict.fromkeys(self.names, b"")
         self.groups = self.rest_groups = tuple(enumerate(self.names, 2))
         """The number of each field's group in the pattern, with the field's name."""
@@ -153,7 +152,7 @@ def _parse_start(layout: _Layout, raw: bytes) -> _Start | None:
     return _Start(parts[0], dict(zip_longest(layout.names, parts[1:], fillvalue=b"")), len(raw))
 
 
-_match_nothing = re.compile(rb"(?!)").match
+_match_nothing: _Match = re.compile(rb"(?!)").match
 _NO_LAYOUT = _Layout(())
 
 

@@ -168,7 +168,7 @@ class SqliteStore:
         self._nonempty = None
         weight = _ROW_WEIGHT * len(messages)
         for message in messages:
-            weight += message.weight
+            weight += message.weight if message.attributes else len(message.body)
         return weight
 
     async def confirm(self, queue: Queue, addresses: Sequence[int]) -> None:
