@@ -15,14 +15,14 @@ import sys
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from statistics import mean, median
+from statistics import median
 from typing import NamedTuple
 
 from benchmarks import downloads, proc, table
 from benchmarks.fleet import say
 from benchmarks.generator import run_load
 from benchmarks.running import free_port, stop_on_signals
-from benchmarks.scaling import SETTLE_S, Figures
+from benchmarks.scaling import SETTLE_S, Figures, average_rate
 from deploy.cluster.api_node import ApiNode
 from deploy.cluster.redis_process import RedisProcess
 from deploy.cluster.ring import Ring, Tuning
@@ -69,7 +69,7 @@ def measure(deployment: Deployment, load: str, seconds: float) -> Figures:
     command += ["-sign", f"-warmup={SETTLE_S}s", f"-duration={seconds}s"]
     result, start, end = run_load(command, lambda _: deployment.read_cpu_s())
     assert not result.errors and not result.duplicates, (result.error_texts, result.duplicates)
-    rate = mean(result.calls[call].messages_per_s for call in ("send", "receive", "delete"))
+    rate = average_rate(result)
     cores = {part: (end[part] - start[part]) / result.seconds for part in start}
     cores["all"] = sum(cores.values())
     return {"messages/s": rate} | {f"{part} µs": 1e6 * used / rate for part, used in cores.items()}

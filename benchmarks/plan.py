@@ -72,7 +72,7 @@ TRIALS = {
     "replicated": ("--rounds", "1", "--seconds", "1"),
     "cluster-cost": ("--rounds", "1", "--seconds", "2", "--warm-up", "8"),
     "paper": ("--messages", "100", "--warm-up", "3"),
-    "scaling": ("--rounds", "1", "--seconds", "4"),
+    "scaling": ("--rounds", "1", "--seconds", "10"),
     "pools-pickup": ("--seconds", "3"),
     "shards-ramp": ("--step", "0.5"),
     "topics": ("--seconds", "1", "--warm-up", "0.5"),

@@ -24,7 +24,8 @@ from typing import NamedTuple
 
 from benchmarks import downloads, proc, table
 from benchmarks.fleet import say
-from benchmarks.generator import run_load
+from benchmarks.generator import LoadFailed, run_load
+from benchmarks.results import Load
 from benchmarks.running import free_port, stop_on_signals
 from benchmarks.throttle import read_cpu_s, throttled
 from cqs.store.cassandra import Options, schema
@@ -88,14 +89,22 @@ def measure(deployment: Deployment, load: str, share: float, seconds: float) -> 
         result, start, end = run_load(command, pass_edge)
     assert not result.errors and not result.duplicates, (result.error_texts, result.duplicates)
     cores = {part: (end[part] - start[part]) / result.seconds for part in start}
-    # Clients move in step, so the deletes alone would depend on where the window ends.
-    rate = mean(result.calls[call].messages_per_s for call in ("send", "receive", "delete"))
+    rate = average_rate(result)
     return {
         "messages/s": rate,
         **{f"{part} µs": 1e6 * cores[part] / rate for part in pids},
         "node cores": cores["API"] / len(nodes),
         "machine cores": cores["machine"],
     }
+
+
+def average_rate(result: Load) -> float:
+    """Returns the mean messages/s of sends, receives and deletes. Clients move in step, so the deletes alone would
+    depend on where the window ends. Raises LoadFailed if it lacks one of them."""
+    calls = ("send", "receive", "delete")
+    if missing := [call for call in calls if call not in result.calls]:
+        raise LoadFailed(f"No {missing[0]} ended in the window. Give it more --seconds, on an idle machine.")
+    return mean(result.calls[call].messages_per_s for call in calls)
 
 
 def summarize(rounds: Mapping[tuple[str, int], Sequence[Figures]]) -> Iterator[table.Row]:

@@ -10,8 +10,9 @@ from xml.etree import ElementTree
 import msgspec
 import pytest
 
-from benchmarks import calls, chart, comparison, figures, fleet, page, proc, run
+from benchmarks import calls, chart, comparison, figures, fleet, page, proc, run, scaling
 from benchmarks.figures import CPU, CPU_PERCENT, THROUGHPUT
+from benchmarks.generator import LoadFailed
 from benchmarks.plan import PLAN
 from benchmarks.results import Calls, Latency, Load, Run, Sample, save
 from benchmarks.scenarios import SCENARIOS, SETS
@@ -190,6 +191,11 @@ def test_throughput_is_measured_for_a_period_of_the_sweep_if_there_is_one(monkey
     calls.measure(calls.Target([], {}, has_sweep=has_sweep), "FIFO", calls.SWEEP_S)
 
     assert [seconds > sweep.PASS_MS / 1_000 for seconds in windows] == [has_sweep, False]
+
+
+def test_a_window_that_is_too_short_for_a_receive_says_what_to_do() -> None:
+    with pytest.raises(LoadFailed, match=r"No receive ended .* --seconds"):
+        scaling.average_rate(sample("cqs", 0, 100).load)
 
 
 def test_usage_sees_this_process() -> None:
