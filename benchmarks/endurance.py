@@ -1,8 +1,9 @@
 """Sends millions of messages through a cluster while its servers are killed, and audits the journals with Spark.
 
-The cluster has one Cassandra node, two Redis servers and two API nodes. At even steps of the load, an API node or a
-Redis server in turn gets SIGKILL and is started again, Redis without its data. The clients keep their own ledger of
-each message that was acknowledged and each that was received. Spark gets only the journals.
+The cluster has three Cassandra nodes, two Redis servers and two API nodes. At even steps of the load, an API node or a
+Redis server in turn gets SIGKILL and is started again, Redis without its data. In the second half, so does each
+Cassandra node, unless there is only one. The clients keep their own ledger of each message that was acknowledged and
+each that was received. Spark gets only the journals.
 
 The clients retry as the SDKs' standard mode does: three attempts under one id, after random pauses of up to 1 and 2 s.
 As behind a balancer, a retry goes to the next node, and a node that refuses the connection is skipped. Every arrival of
@@ -22,7 +23,6 @@ import shutil
 import subprocess
 import sys
 import time
-from collections.abc import Iterator
 from itertools import cycle
 from pathlib import Path
 from typing import Any
@@ -37,7 +37,7 @@ from deploy.cluster.api_node import ApiFailed, ApiNode
 from deploy.cluster.cluster import Cluster, Share
 from deploy.cluster.jars import CassandraFailed
 from deploy.cluster.redis_process import RedisProcess
-from deploy.cluster.ring import Tuning
+from deploy.cluster.ring import Node, Tuning
 
 LOAD = ("-mode=endure", "-queues=8", "-clients=128", "-batch=10", "-size=64", "-backlog=5000", "-verify=1", "-keep")
 VISIBILITY_S = 20
@@ -47,6 +47,11 @@ HELD_S = 43_000
 WAIT_S_MAX = 300
 DISK_BYTES_PER_MESSAGE = 2_000
 DISK_BYTES_MIN = 1_000_000_000
+CASSANDRA_START_S = 900
+"""A killed node replays its commit log first, and shares the cores with the load."""
+
+Server = ApiNode | RedisProcess | Node
+_KINDS = {ApiNode: "node", RedisProcess: "Redis", Node: "Cassandra"}
 
 
 class RunFailed(Exception):
@@ -57,7 +62,8 @@ def main() -> int:
     """Runs the command, and returns its exit code."""
     parser = table.build_parser("endurance", __doc__)
     parser.add_argument("--messages", type=int, default=6_000_000, help="send until this many are acknowledged")
-    parser.add_argument("--kills", type=int, default=12)
+    parser.add_argument("--kills", type=int, default=12, help="of API nodes and Redis servers")
+    parser.add_argument("--cassandra-nodes", type=int, choices=(1, 3), default=3)
     parser.add_argument("--remove", type=int, default=0, help="remove this many rows from Cassandra during the load")
     parser.add_argument("--no-retry-dedup", action="store_true", help="run the nodes with retry_dedup off, not on")
     parser.add_argument("--folder", type=Path, default=downloads.ROOT / "build" / "endurance")
@@ -66,15 +72,17 @@ def main() -> int:
     if options.messages < 1 or not 0 <= options.kills < 100 or not 0 <= options.remove < 50:
         parser.error("--messages is at least 1, --kills is 0 to 99, and --remove is 0 to 49")
     given = {name for name, value in vars(options).items() if value != parser.get_default(name)}
-    if options.audit_only and given & {"messages", "kills", "remove", "no_retry_dedup"}:
-        parser.error("--audit-only takes none of --messages, --kills, --remove and --no-retry-dedup")
+    if options.audit_only and given - {"audit_only", "folder", "output"}:
+        parser.error("--audit-only takes only --folder and --output")
     if (options.remove or options.no_retry_dedup) and "output" not in given:
         parser.error("--remove and --no-retry-dedup need an --output, so that the published result is kept")
     folder = options.folder.resolve()
     try:
         if not options.audit_only:
             prepare_folder(folder, options.messages)
-            run_load(folder, options.messages, options.kills, options.remove, not options.no_retry_dedup)
+            cluster = build_cluster(folder, options.cassandra_nodes, not options.no_retry_dedup)
+            ledger = run_load(cluster, folder, options.messages, options.kills, options.remove)
+            (folder / "ledger.json").write_text(json.dumps(ledger | {"retry_dedup": not options.no_retry_dedup}))
         row = to_row(json.loads((folder / "ledger.json").read_text()), *run_audit(folder))
     except (RunFailed, ApiFailed, CassandraFailed, CqsError, OSError) as error:
         _log(str(error))
@@ -95,30 +103,48 @@ def prepare_folder(folder: Path, messages: int) -> None:
         raise RunFailed(f"The run needs {needed / 1e9:.0f} GB of free disk in {folder}.")
 
 
-def run_load(folder: Path, messages: int, kills: int, removals: int, is_retry_dedup_on: bool = True) -> None:
-    """Starts a cluster and loads it. Leaves its journals and logs, and the clients' `ledger.json`, in the folder."""
-    cluster = Cluster({"dc1": Share(cassandra=1, redis=2, api=2)}, Tuning(heap_min="3g", heap_max="3g"))
+def build_cluster(folder: Path, cassandra_nodes: int, is_retry_dedup_on: bool) -> Cluster:
+    """Returns a cluster whose API nodes keep their journals and logs in the folder. It is not started."""
+    cluster = Cluster({"dc1": Share(cassandra_nodes, redis=2, api=2)}, Tuning(heap_min="3g", heap_max="3g"))
     for node in cluster.apis:
         node.folder = folder / node.name
         node.arguments += ["--journal", "full", "--journal-node", node.name, "--journal-file-age", "30s"]
         node.arguments += ["--retry-dedup", "on" if is_retry_dedup_on else "off"]
+    return cluster
+
+
+def run_load(cluster: Cluster, folder: Path, messages: int, kills: int, removals: int) -> dict[str, Any]:
+    """Starts the cluster, loads it and stops it. Returns the clients' ledger, and leaves Cassandra's logs in the
+    folder."""
     with cluster:
         try:
-            ledger = _drive(cluster, messages, kills, removals) | {"retry_dedup": is_retry_dedup_on}
-            (folder / "ledger.json").write_text(json.dumps(ledger))
+            ledger = _drive(cluster, messages, plan_kills(cluster, kills), removals)
             _wait_for_census(folder)
         finally:
-            (folder / "cassandra.log").write_text(cluster.ring.nodes[0].read_log())
+            for number, node in enumerate(cluster.ring.nodes, 1):
+                (folder / f"cassandra-{number}.log").write_text(node.read_log())
+    return ledger | {"cassandra_nodes": len(cluster.ring.nodes)}
 
 
-def _drive(cluster: Cluster, messages: int, kills: int, removals: int) -> dict[str, Any]:
-    """Returns the generator's result, with the kinds of the killed servers and the ids of the removed messages."""
+def plan_kills(cluster: Cluster, kills: int) -> list[tuple[int, Server]]:
+    """Returns the servers to kill, each with the percentage of the load at which it is due."""
+    (first, second), ring = cluster.apis, cluster.ring.nodes
+    in_turn: list[Server] = [first, cluster.redises[0], second, cluster.redises[1]]
+    planned = list(zip(_spread(kills), cycle(in_turn)))
+    return planned + (list(zip(_spread(len(ring), 50), ring, strict=True)) if len(ring) > 1 else [])
+
+
+def _spread(count: int, after_percent: int = 0) -> list[int]:
+    """Returns that many percentages, at even steps through the rest of the load."""
+    return [after_percent + (100 - after_percent) * number // (count + 1) for number in range(1, count + 1)]
+
+
+def _drive(cluster: Cluster, messages: int, kills: list[tuple[int, Server]], removals: int) -> dict[str, Any]:
+    """Returns the generator's result, with the kinds of the servers that were killed under its load, and the ids of the
+    removed messages."""
     first, second = cluster.apis
     command = [str(downloads.load_generator()), *LOAD, f"-endpoint={first.endpoint}", f"-other-port={second.port}"]
     command += [f"-messages={messages}", f"-visibility={VISIBILITY_S}", f"-drain={DRAIN_S}s"]
-    victims: Iterator[ApiNode | RedisProcess] = cycle([first, cluster.redises[0], second, cluster.redises[1]])
-    due = {100 * number // (kills + 1) for number in range(1, kills + 1)}
-    removals_due = {100 * number // (removals + 1) for number in range(1, removals + 1)}
     killed: list[str] = []
     removed: list[str] = []
     restarted_s = 0.0
@@ -130,26 +156,31 @@ def _drive(cluster: Cluster, messages: int, kills: int, removals: int) -> dict[s
                     return {**event, "killed": killed, "removed": removed}
                 if event["event"] == "progress":
                     _log(f"{event['percent']} % acknowledged after {time.monotonic() - began_s:.0f} s")
-                    if event["percent"] in removals_due:
+                    if event["percent"] in _spread(removals):
                         removed.append(_remove_row(cluster, restarted_s))
-                    if event["percent"] in due and generator.poll() is None:
-                        killed.append(_kill_and_restart(next(victims)))
-                        restarted_s = time.time()
+                    for percent, server in kills:
+                        if percent == event["percent"] and generator.poll() is None:
+                            killed.append(_kill_and_restart(cluster, server))
+                            restarted_s = time.time()
         finally:
             generator.kill()
     raise RunFailed("The load generator ended without a result.")
 
 
-def _kill_and_restart(server: ApiNode | RedisProcess) -> str:
+def _kill_and_restart(cluster: Cluster, server: Server) -> str:
     """Returns the kind of the server when it is ready again."""
     if server.exit_code is not None:
         raise RunFailed(f"{server.folder.name} ended by itself: {server.end_of_log()}")
-    kind, kill = ("node", server.kill) if isinstance(server, ApiNode) else ("Redis", server.stop)
-    kill()
+    server.kill()
     _log(f"killed {server.folder.name}")
     time.sleep(DOWN_S)
-    server.start()
-    return kind
+    if isinstance(server, Node):
+        server.launch(cluster.ring.tuning)
+        server.wait(CASSANDRA_START_S)
+    else:
+        server.start()
+    _log(f"{server.folder.name} is back")
+    return _KINDS[type(server)]
 
 
 def _remove_row(cluster: Cluster, since_s: float) -> str:
@@ -212,6 +243,8 @@ def to_row(ledger: dict[str, Any], report: dict[str, Any], lost: set[str], audit
         "failed calls": ledger["errors"],
         "node kills": ledger["killed"].count("node"),
         "Redis kills": ledger["killed"].count("Redis"),
+        "Cassandra nodes": ledger["cassandra_nodes"],
+        "Cassandra kills": ledger["killed"].count("Cassandra"),
         "removed": len(removed),
         "removed and named": len(lost.intersection(removed)),
         "load s": round(ledger["seconds"]),

@@ -20,6 +20,7 @@ from tests.needs import needs
 def test_run_with_kills_loses_only_the_removed_rows(tmp_path: Path, removed: int, verdict: str) -> None:
     folder, output = tmp_path / "run", tmp_path / "result.json"
     flags = ["--messages=150000", "--kills=2", f"--remove={removed}", f"--folder={folder}", f"--output={output}"]
+    flags.append("--cassandra-nodes=1")
 
     subprocess.run([sys.executable, "-m", "benchmarks.endurance", *flags], cwd=downloads.ROOT, check=True)
 
@@ -45,6 +46,18 @@ def test_any_other_verdict_or_count_fails(removed: int) -> None:
     for name, wrong in [("verdict", "unproven"), *((name, abs(value - 1)) for name, value in figures.items())]:
         (failure,) = endurance.list_failures(row | {name: wrong})
         assert failure.startswith(f"{name}: ")
+
+
+@needs("java", "mvn")
+@pytest.mark.extended
+def test_each_cassandra_node_is_killed_in_the_second_half_and_no_kill_is_dropped(tmp_path: Path) -> None:
+    cluster = endurance.build_cluster(tmp_path, 3, is_retry_dedup_on=True)
+    planned = endurance.plan_kills(cluster, 12)
+    cluster.stop()
+
+    late = [server for percent, server in planned if 50 < percent < 100]
+    assert all(late.count(node) == 1 for node in cluster.ring.nodes)
+    assert len(planned) == 15
 
 
 def test_folder_of_an_earlier_run_is_refused(tmp_path: Path) -> None:
