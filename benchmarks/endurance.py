@@ -105,9 +105,8 @@ def prepare_folder(folder: Path, messages: int) -> None:
 
 def build_cluster(folder: Path, cassandra_nodes: int, is_retry_dedup_on: bool) -> Cluster:
     """Returns a cluster whose API nodes keep their journals and logs in the folder. It is not started."""
-    cluster = Cluster({"dc1": Share(cassandra_nodes, redis=2, api=2)}, Tuning(heap_min="3g", heap_max="3g"))
+    cluster = Cluster({"dc1": Share(cassandra_nodes, redis=2, api=2)}, Tuning(heap_min="3g", heap_max="3g"), folder)
     for node in cluster.apis:
-        node.folder = folder / node.name
         node.arguments += ["--journal", "full", "--journal-node", node.name, "--journal-file-age", "30s"]
         node.arguments += ["--retry-dedup", "on" if is_retry_dedup_on else "off"]
     return cluster

@@ -11,6 +11,7 @@ import asyncio
 import time
 from collections.abc import Mapping
 from dataclasses import dataclass
+from pathlib import Path
 
 from cqs.errors import CqsError
 from cqs.store.cassandra import Options, schema
@@ -40,9 +41,11 @@ TWO_DATACENTERS = {"dc1": Share(cassandra=1, redis=1, api=1), "dc2": Share(cassa
 
 class Cluster(Started):
     """Everything runs from `start` to `stop`; use it in a `with` statement. In between, single parts may be stopped,
-    killed, paused and started."""
+    killed, paused and started. With `kept`, the API nodes have their folders there, which outlast the cluster."""
 
-    def __init__(self, shares: Mapping[str, Share] | None = None, tuning: Tuning | None = None) -> None:
+    def __init__(
+        self, shares: Mapping[str, Share] | None = None, tuning: Tuning | None = None, kept: Path | None = None
+    ) -> None:
         self.shares = dict(shares or ONE_DATACENTER)
         homes = [name for name, share in self.shares.items() for _ in range(share.cassandra)]
         self.ring = Ring(homes, tuning or Tuning(heap_min=HEAP, heap_max=HEAP))
@@ -55,7 +58,7 @@ class Cluster(Started):
                 folder.mkdir()
                 self.redis[name].append(RedisProcess(folder=folder, port=next(ports)))
             for number in range(1, share.api + 1):
-                place = self.ring.folder / f"api-{name}-{number}"
+                place = (kept or self.ring.folder) / f"api-{name}-{number}"
                 self.api[name].append(ApiNode(place.name, place, next(ports), self.arguments(name)))
 
     @property
