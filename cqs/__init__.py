@@ -13,4 +13,4 @@ Besides the terms of docs/reference/glossary.md, the code uses these:
     vesting       the time at which a message becomes ready
 """
 
-__version__ = "0.7.0"
+__version__ = "0.8.0"
