@@ -70,7 +70,9 @@ class Receipts:
             + receipt.receive_number.to_bytes(7)
             + receipt.received_ms.to_bytes(6)
         )
-        handle = b2a_base64(plain + self._mac(plain), newline=False).decode()
+        mac = self._keyed.copy()
+        mac.update(plain)
+        handle = b2a_base64(plain + mac.digest(), newline=False).decode()
         if len(self._written) >= REMEMBERED_MAX:
             self._written.clear()
         self._written[handle] = receipt
@@ -93,14 +95,11 @@ class Receipts:
         if len(raw) != _BYTES:
             return None
         plain = raw[:-_MAC_BYTES]
-        if not hmac.compare_digest(raw[-_MAC_BYTES:], self._mac(plain)):
+        mac = self._keyed.copy()
+        mac.update(plain)
+        if not hmac.compare_digest(raw[-_MAC_BYTES:], mac.digest()):
             return None
         number = int.from_bytes(plain, "big")
         return Receipt(
             number >> 152, number >> 104 & (1 << 48) - 1, number >> 48 & (1 << 56) - 1, number & (1 << 48) - 1
         )
-
-    def _mac(self, plain: bytes) -> bytes:
-        mac = self._keyed.copy()
-        mac.update(plain)
-        return mac.digest()

@@ -27,7 +27,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Collection, Coroutine, Sequence
-from functools import partial
+from functools import lru_cache, partial
 from itertools import islice
 from time import perf_counter_ns
 from typing import Any, Protocol
@@ -66,6 +66,7 @@ CALLS_MAX = 128
 MESSAGES_MAX = 40
 """The most messages of a group, which is admitted as one call. So many messages of the largest size fit into the
 smallest budget for answers."""
+_RECEIVES_KEPT = 128
 _RECEIVE, _DELETE = BY_NAME["ReceiveMessage"], BY_NAME["DeleteMessage"]
 _SENDS, _DELETES = ("SendMessage", "SendMessageBatch"), ("DeleteMessage", "DeleteMessageBatch")
 _BATCHES = ("SendMessageBatch", "DeleteMessageBatch")
@@ -150,7 +151,7 @@ class Pipeline:
         if is_retry and self._engine.tuning.is_retry_dedup_on:
             return False  # A retry may have to wait for its first attempt.
         try:
-            given: Any = operation.decoder.decode(body)
+            given: Any = _decode_receive(body) if operation is _RECEIVE else operation.decoder.decode(body)
         except (ValueError, RecursionError):  # The dispatcher meets the same error, and answers it.
             return False
         except Exception as error:
@@ -506,6 +507,12 @@ class Pipeline:
 
 class _NotJoinable(Exception):
     """Raised when the calls of a group must be served one by one."""
+
+
+@lru_cache(_RECEIVES_KEPT)
+def _decode_receive(body: bytes) -> object:
+    """A consumer sends the same receive again and again."""
+    return _RECEIVE.decoder.decode(body)
 
 
 def _open_group(operation: Operation, caller: Caller, given: Any) -> _Group:

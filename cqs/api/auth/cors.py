@@ -64,7 +64,7 @@ class Origins:
         if origin is not None:
             if not self._is_allowed(origin):
                 raise OriginRefused(origin.decode("latin-1")[:200])
-        elif head.get(b"sec-fetch-site", b"none") != b"none":
+        elif b"sec-fetch-site" in head and head[b"sec-fetch-site"] != b"none":
             raise OriginRefused("")
         elif method == b"GET" and self._unsigned is not Unsigned.NOWHERE:
             self._check_host(head.get(b"host", b"").lower())

@@ -267,35 +267,41 @@ class FastConnection(asyncio.Protocol):
             self._buffer_pipelined(data)
             return
         head = None if self._size else self._parser.parse(data)
-        if head is not None and head.body_end == len(data) <= UNCOUNTED_BYTES:
-            self._serve(head, data)
-        else:
-            self._collect(data, head)
+        if head is None or not head.body_end == len(data) <= UNCOUNTED_BYTES:
+            if (whole := self._collect(data, head)) is None:
+                return
+            head, data = whole
+        request = Request(
+            b"POST", head.target, [], data[head.body_start :], self.address, self, head.fields, self.is_secure
+        )
+        self._has_served = self._is_busy = True
+        if not self._fast_path.pipeline.offer(self, request, head.fields):
+            self.dispatch(request)
 
-    def _collect(self, data: bytes, head: SimpleHead | None) -> None:
+    def _collect(self, data: bytes, head: SimpleHead | None) -> tuple[SimpleHead, bytes] | None:
         """Keeps a part of a request that is large, comes in several parts, or is not simple. `head` is the parsed head,
-        if `data` begins a simple request."""
+        if `data` begins a simple request. Returns the head and all bytes of a simple request that is now complete."""
         if not self._size:
             if data[0] in LINE_ENDS:
                 if data := data.lstrip(LINE_ENDS):
                     self.data_received(data)
-                return
+                return None
             self.since_s = self._loop.time()
         self._chunks.append(data)
         self._size += len(data)
         if self._size > UNCOUNTED_BYTES and not self._reserve():
-            return
+            return None
         head = self._head or self._read_head(head)
         if head is None or self._size < head.body_end:
-            return
+            return None
         if self._size > head.body_end:
             self._hand_over()
-            return
+            return None
         raw = b"".join(self._chunks)
         self._chunks, self._head, self._size = [], None, 0
         if self._reservation is not None:
             self._reservation.pin()
-        self._serve(head, raw)
+        return head, raw
 
     def _read_head(self, parsed: SimpleHead | None) -> SimpleHead | None:
         """Returns the head of the buffered request, or None when the head is incomplete, or not one that the fast path
@@ -309,13 +315,6 @@ class FastConnection(asyncio.Protocol):
         elif head.is_continue_expected and len(raw) < head.body_end and self._transport is not None:
             self._transport.write(_CONTINUE)
         return head
-
-    def _serve(self, head: SimpleHead, raw: bytes) -> None:
-        body = raw[head.body_start :]
-        request = Request(b"POST", head.target, [], body, self.address, self, head.fields, self.is_secure)
-        self._has_served = self._is_busy = True
-        if not self._fast_path.pipeline.offer(self, request, head.fields):
-            self.dispatch(request)
 
     def dispatch(self, request: Request, caller: Caller | None = None) -> None:
         self.run = run_eagerly(self._dispatch(request, caller), self._loop)
