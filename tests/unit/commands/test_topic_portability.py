@@ -125,14 +125,10 @@ async def test_tags_and_raw_email_are_taken_with_a_warning(usual):
         assert [reason in hint for hint in list_hints(logs)] == [True]
 
 
-async def test_strict_server_imports_a_topic_that_has_no_room_for_the_tag_of_the_import(node):
-    engine, other, tags = node.bench.engine, "111122223333", {str(number): "a, b" for number in range(50)}
-    await topics.create(engine, TopicName(ACCOUNT, "t"), {"Policy": WILDCARD}, tags)
-
-    await Shell(node, other).text("import", given=await Shell(node).text("export"))
-
-    copy = await topics.find(engine, TopicName(other, "t"))
-    assert (copy.attributes["Policy"], copy.tags) == (WILDCARD.replace(ACCOUNT, other), tags)
+async def test_fifty_tags_are_no_exception(node):
+    tags = [{"Key": str(number), "Value": ""} for number in range(50)]
+    with pytest.raises(CallFailed, match="out of service scope"):
+        await call(node, "CreateTopic", Name="t", Attributes={"Policy": WILDCARD}, Tags=tags)
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable
 from contextlib import suppress
 
-from cqs import limits
 from cqs.api.actions.sns.lookup import find_topic, take_page
 from cqs.api.context import Context
 from cqs.auth.restrictions import authorize_adding, authorize_identity, authorize_policy, authorize_removing
@@ -127,9 +126,8 @@ def _check(context: Context, topic_name: str, faults: Iterable[portability.Fault
 
 
 def _is_exempt(context: Context, tags: dict[str, str]) -> bool:
-    """Returns whether a topic with these tags is being imported into a strict server, which takes it as it is.
-    It then has the import's tag, or no room for that tag."""
-    return context.engine.tuning.is_strict and (UNFINISHED in tags or len(tags) == limits.TAGS_MAX)
+    """Returns whether a topic with these tags is being imported into a strict server, which takes it as it is."""
+    return context.engine.tuning.is_strict and UNFINISHED in tags
 
 
 def _parse_tags(tags: list[shapes.Tag]) -> dict[str, str]:
