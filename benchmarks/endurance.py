@@ -104,8 +104,10 @@ def prepare_folder(folder: Path, messages: int) -> None:
 
 
 def build_cluster(folder: Path, cassandra_nodes: int, is_retry_dedup_on: bool) -> Cluster:
-    """Returns a cluster whose API nodes keep their journals and logs in the folder. It is not started."""
-    cluster = Cluster({"dc1": Share(cassandra_nodes, redis=2, api=2)}, Tuning(heap_min="3g", heap_max="3g"), folder)
+    """Returns a cluster whose API nodes keep their journals and logs in the folder. It is not started. A ring's
+    JVMs do without the optimizing compiler: on two cores it needs over ten minutes, and again after each kill."""
+    tuning = Tuning(heap_min="3g", heap_max="3g", is_brief=cassandra_nodes > 1)
+    cluster = Cluster({"dc1": Share(cassandra_nodes, redis=2, api=2)}, tuning, folder)
     for node in cluster.apis:
         node.arguments += ["--journal", "full", "--journal-node", node.name, "--journal-file-age", "30s"]
         node.arguments += ["--retry-dedup", "on" if is_retry_dedup_on else "off"]
