@@ -47,7 +47,6 @@ from cqs.coherence.recovery.replaced_copies import ReplacedCopies
 from cqs.coherence.recovery.row_heads import RowHeads
 from cqs.coherence.recovery.suspect_cache import SuspectCache
 from cqs.coherence.recovery.sweep import Sweep
-from cqs.coherence.recovery.take_limit import TakeLimit
 from cqs.coherence.recovery.without_cache import WithoutCache
 from cqs.coherence.registry_sync import RegistrySync
 from cqs.coherence.releases import Releases
@@ -103,7 +102,7 @@ class Coherence:
         window_size: int,
     ) -> None:
         clock, store, cluster = shared.clock, shared.store, shared.cluster
-        self._clock, self._cluster = clock, cluster
+        self._cluster = cluster
         activity = self.activity = Activity(shared)
         faults = self.faults = FaultRecorder(shared, activity)
         settler = None if intent_log is None else Settler(intent_log, clock, store, shared.scans, is_local=is_local)
@@ -153,8 +152,7 @@ class Coherence:
         originals = Originals(replace(shared, store=raw_store), activity, sync, entries, epochs, marks, updates)
         lost = LostLeases(shared, filler, releases)
         suspect = self.suspect = SuspectCache(shared, sync, marks, leases, updates, releases, lost)
-        self._take_limit = TakeLimit()
-        uncached = WithoutCache(shared, sync, marks, filler, fallback, repeats, self._take_limit)
+        uncached = WithoutCache(shared, sync, marks, filler, fallback, repeats)
 
         self.router = ShardRouter(shared, sync, dirty, marks, idle)
         self.write_path = WritePath(
@@ -197,7 +195,6 @@ class Coherence:
     def record_heartbeat(self, began_s: float) -> None:
         self.marks.heartbeat_s = began_s
         self.registry_sync.record_heartbeat(began_s)
-        self._take_limit.record_heartbeat(self._clock.monotonic_s() - began_s)
 
     async def send_handoffs(self) -> None:
         """Asks other nodes for the repairs that this one can't make. Like the next three, it raises StoreUnavailable,

@@ -2,8 +2,7 @@
 
 While a shard is absent or being filled, the store serves (`cqs.coherence.recovery.fallback`). While it is dirty (has
 missed a change) or unreachable from this node, the store serves once the other nodes know, and nothing is delivered
-until then (`cqs.coherence.recovery.dirty_marks`). A slow store serves only some receives, and the others get nothing
-(`cqs.coherence.recovery.take_limit`).
+until then (`cqs.coherence.recovery.dirty_marks`).
 
 The store knows neither the order of a FIFO queue nor the limits of a pool. A pair's cache is never out of reach, so on
 a pair the receives of such queues wait until it is filled.
@@ -20,7 +19,6 @@ from cqs.cache.interface import Received, Taken, TakeRequest
 from cqs.coherence.loading.fill import Filler
 from cqs.coherence.recovery.dirty_marks import DirtyMarks
 from cqs.coherence.recovery.fallback import Fallback
-from cqs.coherence.recovery.take_limit import TakeLimit
 from cqs.coherence.registry_sync import RegistrySync
 from cqs.coherence.repeated_sends import RepeatedSends
 from cqs.coherence.shared import Mechanism
@@ -50,7 +48,6 @@ class WithoutCache(Mechanism):
     filler: Filler
     fallback: Fallback
     repeats: RepeatedSends
-    limit: TakeLimit
 
     async def take(
         self,
@@ -73,10 +70,7 @@ class WithoutCache(Mechanism):
         # The store serves no FIFO queue, and a mark would stop it on the nodes that reach the cache, too.
         if not is_usable and (queue.settings.is_fifo or not await self.marks.try_publish(shard)):
             return FromStore([])
-        if not self.limit.has_room(shard):
-            return FromStore([])
-        with self.limit.taking(shard):
-            received = await self._take_from_store(queue, request, may_give_up)
+        received = await self._take_from_store(queue, request, may_give_up)
         if received is None:
             return await retake(may_give_up=False)
         received = await self.repeats.filter_needed(queue, received, [one.message for one in received if one.message])

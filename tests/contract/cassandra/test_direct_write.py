@@ -23,8 +23,8 @@ from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.queue import Queue
 from cqs.store.cassandra import CassandraStore
 from cqs.store.cassandra import statements as cql
-from cqs.store.cassandra.driver.connect import HEDGE_S
 from cqs.store.cassandra.driver.direct_write import BYTES_MAX, Attempt, DirectWriter, classify_response
+from cqs.store.cassandra.driver.hedging import HEDGE_S
 from cqs.store.cassandra.driver.reactor import build_connection_class
 from cqs.store.cassandra.driver.refusals import Refusals
 from cqs.store.cassandra.driver.session import Session

@@ -1,4 +1,5 @@
-"""A limit on the bytes that are on their way to or from Cassandra, shared fairly between queues.
+"""A limit on the bytes that are on their way to or from Cassandra, shared fairly between queues. Where the
+number of requests matters, each counts as one byte.
 
 Cassandra serves requests in the order of their arrival, so all that is in flight delays every other queue, and the
 heartbeats. The excess waits here instead:
@@ -49,7 +50,7 @@ class ByteBudget:
         """The waiting calls of each queue, in the order of the queues' turns."""
 
     @property
-    def _bytes_max(self) -> int:
+    def _bytes_max(self) -> float:
         return self._limit if isinstance(self._limit, int) else self._limit.size
 
     def check(self, queue: Hashable) -> None:

@@ -3,8 +3,8 @@ threads of its own; `session` sends prepared requests from the event loop.
 
 Each request uses one of the driver's execution profiles. These are the main five.
 
-PLAIN is for reads and stamped writes: when a node has not answered within HEDGE_S, a second one is asked too
-(speculative execution), so that a paused node costs half a second and not a timeout.
+PLAIN is for reads and stamped writes: when a node has not answered in time, a second one is asked too
+(`hedging`), so that a paused node costs half a second and not a timeout.
 
 DECIDE is for conditional writes. They are sent once, and are serial within the data centre (LOCAL_SERIAL), because the
 other one may be lost just when its queues must move here. The table `homes` numbers such moves, for the case that both
@@ -50,7 +50,6 @@ from cassandra.cluster import EXEC_PROFILE_DEFAULT, Cluster, ExecutionProfile, S
 from cassandra.cluster import Session as DriverSession
 from cassandra.connection import Connection
 from cassandra.policies import (
-    ConstantSpeculativeExecutionPolicy,
     ExponentialReconnectionPolicy,
     FallthroughRetryPolicy,
     NoSpeculativeExecutionPolicy,
@@ -61,6 +60,7 @@ from cassandra.query import SimpleStatement, dict_factory, tuple_factory
 from cqs.errors import StoreUnavailable
 from cqs.store.cassandra.driver.errors import reason_of_node, translate_error
 from cqs.store.cassandra.driver.failure_detector import SuspectsLast
+from cqs.store.cassandra.driver.hedging import Hedging
 from cqs.store.cassandra.driver.names import find_certificate_name, resolve_hosts
 from cqs.store.cassandra.driver.reactor import LoopConnection, build_connection_class, get_pools
 from cqs.store.cassandra.options import Options
@@ -78,7 +78,6 @@ EVERYWHERE = "everywhere"
 SERIAL_READ = "serial read"
 """The profile for a read that must see the conditional writes of all data centres."""
 _ALL = "all"
-HEDGE_S = 0.5
 PROTOCOL_VERSION = 4
 RECONNECT_S_MIN, RECONNECT_S_MAX = 0.5, 4.0
 HEARTBEAT_S = 5.0
@@ -94,11 +93,12 @@ def make_cluster(
     reaches_all: bool = False,
     suspects: Set[Any] = frozenset(),
     excluded: Set[Any] = frozenset(),
+    hedging: Hedging | None = None,
 ) -> Cluster:
     """Returns the driver's cluster, not yet connected. `connections`: the class that serves its sockets; by default the
     driver's own thread. `reaches_all`: connects to every node, including those of other data centres that no profile
     uses. `suspects`: the hosts that are asked last, at any moment. `excluded`: those that are not asked."""
-    profile = partial(_profile, options, suspects, excluded)
+    profile = partial(_profile, options, suspects, excluded, hedging or Hedging())
     connect_s = options.connect_ms / 1_000
     every = {_ALL: ExecutionProfile(load_balancing_policy=RoundRobinPolicy())} if reaches_all else {}
     return Cluster(
@@ -143,6 +143,7 @@ def _profile(
     options: Options,
     suspects: Set[Any],
     excluded: Set[Any],
+    hedging: Hedging,
     *,
     is_decision: bool = False,
     is_each: bool = False,
@@ -158,9 +159,7 @@ def _profile(
         serial_consistency_level=serial if is_decision else None,
         request_timeout=options.request_ms / 1_000,
         row_factory=dict_factory if is_decision else tuple_factory,
-        speculative_execution_policy=(
-            NoSpeculativeExecutionPolicy() if is_decision else ConstantSpeculativeExecutionPolicy(HEDGE_S, 1)
-        ),
+        speculative_execution_policy=NoSpeculativeExecutionPolicy() if is_decision else hedging,
     )
 
 
@@ -227,6 +226,7 @@ class ClusterConnection:
         self._reactor: type[LoopConnection]
         self._suspects: set[Any] = set()
         self._excluded: set[Any] = set()
+        self._hedging = Hedging()
         self._reconnecting: asyncio.Task[None] | None = None
 
     @property
@@ -255,7 +255,12 @@ class ClusterConnection:
         cluster, found = None, replace(options, hosts=addresses)
         try:
             cluster = make_cluster(
-                found, self._reactor, reaches_all=self._reaches_all, suspects=self._suspects, excluded=self._excluded
+                found,
+                self._reactor,
+                reaches_all=self._reaches_all,
+                suspects=self._suspects,
+                excluded=self._excluded,
+                hedging=self._hedging,
             )
             session: DriverSession = await asyncio.to_thread(cluster.connect, None, self._reaches_all)
         except (Exception, asyncio.CancelledError) as error:

@@ -6,7 +6,8 @@ for as long as that only delays calls. While half of the nodes or more are down,
 together get two thirds of `request_ms`, less the time that a write has waited for earlier writes to its partition.
 Conditional writes are sent once. Writes of messages and leases are first tried in a cheaper way (`direct_write`),
 within the same time. `failure_detector` keeps all of them from waiting for one node that was lost. One small write at a
-time is timed for `congestion`.
+time is timed for `congestion` and `hedging`, and each vital read for the former. Other reads wait here for their
+window, in turns by queue.
 
 Each host has its own guardrails, so a request that one refuses is sent to one other (`refusals`). A host with a wrong
 clock is sent none (`ring_clock`).
@@ -16,7 +17,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
 from functools import partial
@@ -29,16 +30,15 @@ from cassandra.cluster import Session as DriverSession
 from cassandra.connection import ConnectionException
 from cassandra.query import BatchStatement, BatchType
 
-from cqs.errors import CqsError, OutcomeUnknown, StoreUnavailable
+from cqs.errors import CqsError, OutcomeUnknown, StoreBehind, StoreUnavailable
 from cqs.store.cassandra import statements
 from cqs.store.cassandra.driver.breaker import PROBE_S_MAX, Breaker
 from cqs.store.cassandra.driver.budget import ByteBudget
-from cqs.store.cassandra.driver.congestion import CongestionWindow
+from cqs.store.cassandra.driver.congestion import READS, CongestionWindow
 from cqs.store.cassandra.driver.connect import (
     CATALOGUE,
     DECIDE,
     EVERYWHERE,
-    HEDGE_S,
     MESSAGES,
     PLAIN,
     WAITING_MAX,
@@ -47,6 +47,7 @@ from cqs.store.cassandra.driver.connect import (
 from cqs.store.cassandra.driver.direct_write import Attempt, DirectWriter
 from cqs.store.cassandra.driver.errors import translate_error
 from cqs.store.cassandra.driver.failure_detector import FailureDetector
+from cqs.store.cassandra.driver.hedging import HEDGE_S
 from cqs.store.cassandra.driver.reactor import get_pools, settle
 from cqs.store.cassandra.driver.refusals import Refusals, is_refusal
 from cqs.store.cassandra.driver.ring_clock import RingClock
@@ -57,6 +58,7 @@ from cqs.store.group_commit import CLOSED
 
 PREPARE_AT_ONCE = 8
 PAGE_ROWS = 1_000
+READ_WAIT_S_MAX = 5.0
 RETRY_S_MIN = 0.1
 _UNANSWERED = (OperationTimedOut, WriteTimeout, ReadTimeout, NoHostAvailable, ConnectionException)
 
@@ -90,6 +92,8 @@ class Session(ClusterConnection):
         self._window, self._is_timing = CongestionWindow(), False
         self.large_budget = ByteBudget(self._window, now_s)
         """The budget of bytes in flight that all writes and reads of large messages share."""
+        self._read_window = CongestionWindow(READS)
+        self._read_budget, self._held_back = ByteBudget(self._read_window, now_s), 0
 
     async def prepare(self) -> None:
         """Prepares the statements that every keyspace can run. Raises StoreUnavailable."""
@@ -155,7 +159,36 @@ class Session(ClusterConnection):
         if statement is statements.READ_NOW:
             return [(datetime.fromtimestamp(await self._ring_clock.read(self._list_pools()), UTC),)]
         make = partial(self._bound, statement, values)
-        return (await self._call(Kind.READ, statement, make, profile, is_of_quorum=profile == PLAIN)).rows
+        call = partial(self._call, Kind.READ, statement, make, profile, is_of_quorum=profile == PLAIN)
+        return (await self._read(statement, values, call)).rows
+
+    async def _read(
+        self, statement: Statement, values: Sequence[object], call: Callable[[], Awaitable[_Answer]]
+    ) -> _Answer:
+        """Makes an admitted read: a vital one at once, and any other in its turn, for which it waits up to
+        READ_WAIT_S_MAX. Statements about a queue's messages begin with its storage id."""
+        began_s = self._now_s()
+        if statement in statements.VITAL:
+            has_failed = True
+            try:
+                answer, has_failed = await call(), False
+                return answer
+            finally:
+                self._read_window.observe(statement, began_s, self._now_s(), has_failed=has_failed)
+        turn = values[0] if values and isinstance(values[0], int) else statement
+        self._held_back += 1
+        try:
+            await self._read_budget.acquire(turn, lambda: 1, began_s, READ_WAIT_S_MAX)
+        except StoreBehind as error:  # That would tell the caller that its whole call had no effect.
+            raise StoreUnavailable(f"Cassandra at {self._place} is behind: a read got no turn in time.") from error
+        finally:
+            self._held_back -= 1
+        try:
+            if statement not in statements.EVEN_IN_SILENCE:
+                self._breaker.check()
+            return await call()
+        finally:
+            self._read_budget.release(turn, 1)
 
     async def _ask_time(self, host: Any) -> float:
         statement = statements.READ_NOW
@@ -180,7 +213,8 @@ class Session(ClusterConnection):
 
         while True:
             self._admit([Write(statement, values)])
-            answer = await self._call(Kind.READ, statement, make, profile, paging_state, tries=1)
+            call = partial(self._call, Kind.READ, statement, make, profile, paging_state, tries=1)
+            answer = await self._read(statement, values, call)
             yield answer.rows
             if (paging_state := answer.paging_state) is None:
                 return
@@ -201,6 +235,7 @@ class Session(ClusterConnection):
         try:
             await self._write(writes, profile, since_s)
             has_failed = False
+            self._hedging.observe(self._now_s() - began_s)
         finally:
             self._is_timing = False
             self._window.observe(
@@ -210,7 +245,7 @@ class Session(ClusterConnection):
     async def _write(self, writes: Sequence[Write], profile: str, since_s: float | None) -> None:
         began_s, attempt = self._now_s(), Attempt.UNSENT
         if self._direct_writer is not None and began_s - (since_s or began_s) < self._hedge_s / 2:
-            attempt = await self._direct_writer.write(writes, profile, self._hedge_s)
+            attempt = await self._direct_writer.write(writes, profile, self._hedge_s * self._hedging.factor)
         if attempt is Attempt.DONE:
             self._breaker.answered()
             return
@@ -252,7 +287,7 @@ class Session(ClusterConnection):
         found = [one.statement for one in asked]
         if statements.EVEN_IN_SILENCE.isdisjoint(found):
             self._breaker.check()
-        if self._count_waiting() >= WAITING_MAX and statements.VITAL.isdisjoint(found):
+        if self._count_waiting() + self._held_back >= WAITING_MAX and statements.VITAL.isdisjoint(found):
             raise StoreUnavailable(f"Cassandra at {self._place} is behind: {WAITING_MAX} requests wait for an answer.")
         if self._detector is not None:
             self._detector.watch()

@@ -1,11 +1,10 @@
-"""A receive that has turned to a slow store goes back to the cache once that is ready, and others do not join it."""
+"""A receive that has turned to a slow store goes back to the cache once that is ready."""
 
 import asyncio
 
 import pytest
 
 from cqs.coherence.recovery.fallback import CACHE_POLL_S, CHOOSE_S
-from cqs.coherence.recovery.take_limit import SLOW_S
 from cqs.errors import CacheUnavailable, StoreUnavailable
 from cqs.sharding.shard import shard_of
 from tests.cluster import two_nodes
@@ -43,23 +42,6 @@ async def test_a_read_that_never_ends_does_not_hold_up_what_the_cache_has(step):
 
     deliveries = await asyncio.wait_for(receiving, PATIENCE_S)
     assert [(one.message.body, one.received.receive_count) for one in deliveries] == [(body, 1) for body in BODIES]
-
-
-async def test_after_a_slow_heartbeat_each_queue_has_one_receive_in_the_store_until_heartbeats_are_quick():
-    a, _, queue, receiving, may_end = await receive_until("head")
-    other = await a.create("other")
-    await a.send(other, "four")
-    await a.engine.cache.drop(shard_of(other))
-    coherence, clock = a.engine.coherence, a.engine.clock
-
-    coherence.record_heartbeat(clock.monotonic_s() - 2 * SLOW_S)
-    assert await a.bodies(queue) == []
-    assert await a.bodies(other) == ["four"]
-
-    coherence.record_heartbeat(clock.monotonic_s())
-    assert sorted(await a.bodies(queue)) == sorted(BODIES)
-    may_end.set()
-    assert await receiving == []
 
 
 async def test_a_receive_that_loses_its_messages_to_the_fill_takes_them_from_the_cache():

@@ -1,0 +1,33 @@
+"""Decides when a request is also sent to a second node (hedged), because the first has not answered.
+
+That helps if one node is slow. If all are, it doubles their work and keeps them slow. So the delay grows while even the
+quickest of the recent writes takes a good part of it.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import Any
+
+from cassandra.policies import ConstantSpeculativeExecutionPolicy, SpeculativeExecutionPolicy
+
+HEDGE_S = 0.5
+MARGIN = 3
+"""The delay is at least so many times the latency, and at most so many times HEDGE_S."""
+SAMPLES = 4
+
+
+class Hedging(SpeculativeExecutionPolicy):  # type: ignore[misc]
+    """The driver's policy for speculative executions. `factor` says how many times its usual length the delay has."""
+
+    def __init__(self) -> None:
+        self.factor = 1.0
+        self._latencies_s = deque([0.0], SAMPLES)
+
+    def observe(self, latency_s: float) -> None:
+        """Records how long a small write took."""
+        self._latencies_s.append(latency_s)
+        self.factor = min(MARGIN, max(1.0, MARGIN * min(self._latencies_s) / HEDGE_S))
+
+    def new_plan(self, keyspace: str, statement: object) -> Any:
+        return ConstantSpeculativeExecutionPolicy(HEDGE_S * self.factor, 1).new_plan(keyspace, statement)

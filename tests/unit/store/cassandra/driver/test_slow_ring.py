@@ -1,0 +1,121 @@
+"""A ring that is slow gets fewer requests, and not more."""
+
+import asyncio
+from unittest.mock import AsyncMock
+
+import pytest
+
+from cqs.errors import StoreBehind, StoreUnavailable
+from cqs.store.cassandra import Options
+from cqs.store.cassandra import statements as cql
+from cqs.store.cassandra.driver import session as session_module
+from cqs.store.cassandra.driver.congestion import READS
+from cqs.store.cassandra.driver.connect import PLAIN, make_cluster
+from cqs.store.cassandra.driver.direct_write import Attempt
+from cqs.store.cassandra.driver.hedging import HEDGE_S, SAMPLES
+from cqs.store.cassandra.statements import Write
+from tests.cassandra_driver import Nodes, session_of
+from tests.waiting import yield_until
+
+
+class Holding(Nodes):
+    """Answers vital reads and writes at once, and other reads on request."""
+
+    def __init__(self):
+        super().__init__((0.0, []), is_half_down=False)
+        self.held = []
+
+    def add_callbacks(self, done, failed, arguments, *others):
+        if self.asked[-1][0] == cql.LEASE_MINUTES.cql:
+            self.held.append(lambda: done([], *arguments))
+        else:
+            super().add_callbacks(done, failed, arguments, *others)
+
+    async def answer_all(self, reads):
+        while not all(read.done() for read in reads):
+            while self.held:
+                self.held.pop()()
+            await asyncio.sleep(0)
+
+
+async def read_marks(session, nodes, *took_s):
+    for one in took_s:
+        nodes.outcomes = [(one, [])]
+        await session.read(cql.READ_DIRTY, ())
+    nodes.outcomes = [(0.0, [])]
+
+
+async def start_reads(session, queues):
+    reads = [asyncio.create_task(session.read(cql.LEASE_MINUTES, (queue, 0))) for queue in queues]
+    await asyncio.sleep(0)
+    return reads
+
+
+async def test_reads_yield_to_late_marks_and_get_their_room_back():
+    nodes = Holding()
+    session = session_of(nodes)
+    await read_marks(session, nodes, 0.001, 1.0, 1.0, 1.0)
+
+    reads = await start_reads(session, range(2_000))
+    assert len(nodes.held) == READS.least
+    await session.write([Write(cql.INSERT_LATE, ())])
+    await read_marks(session, nodes, 0.001)
+    await nodes.answer_all(reads)
+
+    assert [read.result() for read in reads] == [[]] * 2_000
+    reads = await start_reads(session, range(2_000))
+    assert len(nodes.held) > READS.first
+    await nodes.answer_all(reads)
+
+
+async def test_a_ring_that_has_always_been_far_away_is_not_slow():
+    nodes = Holding()
+    session = session_of(nodes)
+    await read_marks(session, nodes, 0.3, 0.35, 0.4)
+
+    reads = await start_reads(session, range(100))
+
+    assert len(nodes.held) == READS.first
+    await nodes.answer_all(reads)
+
+
+async def test_one_queue_leaves_room_for_the_reads_of_another():
+    nodes = Holding()
+    session = session_of(nodes)
+    reads = await start_reads(session, [1] * 100)
+    busy = len(nodes.held)
+
+    reads += await start_reads(session, [2])
+
+    await yield_until(lambda: len(nodes.held) == busy + 1)
+    await nodes.answer_all(reads)
+
+
+async def test_a_read_without_a_turn_fails_and_does_not_claim_that_its_call_had_no_effect(monkeypatch):
+    monkeypatch.setattr(session_module, "READ_WAIT_S_MAX", 0)
+    nodes = Holding()
+    session = session_of(nodes)
+    reads = await start_reads(session, range(READS.first))
+
+    with pytest.raises(StoreUnavailable, match="no turn") as raised:
+        await session.read(cql.LEASE_MINUTES, (1_000, 0))
+
+    assert not isinstance(raised.value, StoreBehind)
+    await nodes.answer_all(reads)
+
+
+@pytest.mark.parametrize(
+    ("took_s", "delay_s"),
+    [([0.7] * SAMPLES, 1.5), ([0.3] * SAMPLES, 0.9), ([0.7, 0.7, 0.01] * 3, HEDGE_S), ([0.7] * 9 + [0.01], HEDGE_S)],
+)
+async def test_a_second_node_is_asked_later_only_while_all_writes_are_slow(took_s, delay_s):
+    nodes = Nodes(*[(one, []) for one in took_s], is_half_down=False)
+    session = session_of(nodes)
+    for _ in took_s:
+        await session.write([Write(cql.INSERT_LATE, ())])
+
+    profile = make_cluster(Options(), hedging=session._hedging).profile_manager.profiles[PLAIN]
+    assert profile.speculative_execution_policy.new_plan("cqs", None).next_execution(None) == pytest.approx(delay_s)
+    session._direct_writer = AsyncMock(waiting=0, **{"write.return_value": Attempt.DONE})
+    await session.write([Write(cql.INSERT_LATE, ())])
+    assert session._direct_writer.write.call_args.args[-1] == pytest.approx(delay_s)
