@@ -2,7 +2,8 @@
 
 While a shard is absent or being filled, the store serves (`cqs.coherence.recovery.fallback`). While it is dirty (has
 missed a change) or unreachable from this node, the store serves once the other nodes know, and nothing is delivered
-until then (`cqs.coherence.recovery.dirty_marks`).
+until then (`cqs.coherence.recovery.dirty_marks`). A slow store serves only some receives
+(`cqs.coherence.recovery.take_limit`).
 
 The store knows neither the order of a FIFO queue nor the limits of a pool. A pair's cache is never out of reach, so on
 a pair the receives of such queues wait until it is filled.
@@ -12,6 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from functools import partial
 
 import msgspec
 
@@ -19,6 +21,7 @@ from cqs.cache.interface import Received, Taken, TakeRequest
 from cqs.coherence.loading.fill import Filler
 from cqs.coherence.recovery.dirty_marks import DirtyMarks
 from cqs.coherence.recovery.fallback import Fallback
+from cqs.coherence.recovery.take_limit import TakeLimit
 from cqs.coherence.registry_sync import RegistrySync
 from cqs.coherence.repeated_sends import RepeatedSends
 from cqs.coherence.shared import Mechanism
@@ -49,6 +52,10 @@ class WithoutCache(Mechanism):
     fallback: Fallback
     repeats: RepeatedSends
 
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        self._limit = TakeLimit(self.clock)
+
     async def take(
         self,
         queue: Queue,
@@ -70,7 +77,7 @@ class WithoutCache(Mechanism):
         # The store serves no FIFO queue, and a mark would stop it on the nodes that reach the cache, too.
         if not is_usable and (queue.settings.is_fifo or not await self.marks.try_publish(shard)):
             return FromStore([])
-        received = await self._take_from_store(queue, request, may_give_up)
+        received = await self._limit.run(partial(self._take_from_store, queue, request, may_give_up), [])
         if received is None:
             return await retake(may_give_up=False)
         received = await self.repeats.filter_needed(queue, received, [one.message for one in received if one.message])

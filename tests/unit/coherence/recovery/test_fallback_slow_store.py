@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from cqs.coherence.recovery import take_limit
 from cqs.coherence.recovery.fallback import CACHE_POLL_S, CHOOSE_S
 from cqs.errors import CacheUnavailable, StoreUnavailable
 from cqs.sharding.shard import shard_of
@@ -122,7 +123,8 @@ async def test_a_receive_from_a_slow_store_makes_do_with_the_rows_that_it_has_re
     assert sorted([await bench.bodies(queue) for _ in BODIES]) == [[body] for body in sorted(BODIES)]
 
 
-async def test_concurrent_receives_from_the_store_share_one_look_at_all_rows():
+async def test_concurrent_receives_from_the_store_share_one_look_at_all_rows(monkeypatch):
+    monkeypatch.setattr(take_limit, "FIRST_LIMIT", len(BODIES))
     bench = await make_bench()
     queue = await bench.create("orders")
     bench.cache.cut()
