@@ -29,6 +29,7 @@ from cqs.sharding.server_list import ListedServer, ServerList, ServerState
 from cqs.sharding.shard import Shard
 
 PINNED_S, _PIN_POLL_S = 0.5, 0.005
+RENEWAL_S_MAX, _RENEWAL_POLL_S = 4.0, 0.02
 _PLACES_MAX = 100_000
 _OUT = "is out: its queues are served by the other servers"
 _NOT_PRIMARY = (
@@ -166,6 +167,12 @@ class Router:
         """Extends the lease on the list: no other node takes this one for dead before `until_s`, by the monotonic
         clock."""
         self._until_s, self.is_store_failing = until_s, False
+
+    async def wait_for_lease(self) -> None:
+        """Waits up to RENEWAL_S_MAX for a lease that has run out to be renewed."""
+        until_s = self._now_s() + RENEWAL_S_MAX
+        while not (self.is_leased or self.is_store_failing) and self._now_s() < until_s:
+            await self._clock.sleep(_RENEWAL_POLL_S)
 
     def settle(self, revision: int) -> None:
         """Records that no live node uses a list older than `revision`, so shards that it moved may be served again."""

@@ -69,6 +69,12 @@ class Cluster:
         knowledge."""
         return self.router is not None and not self.router.is_leased
 
+    async def wait_for_server_list(self) -> None:
+        """Waits some seconds at most while `is_server_list_expired`. A slow store delays the heartbeat along with the
+        caller's own work there, which the cache would then refuse."""
+        if self.router is not None:
+            await self.router.wait_for_lease()
+
     def locate(self, shard: Shard) -> str:
         """Returns the name of the cache server that holds a shard; "" means this process."""
         return "" if self.router is None else self.router.locate(shard).name

@@ -110,6 +110,7 @@ class Loader(Mechanism):
         batches = _split(batches)
         while (batch := await self._read_batch(load, batches)) is not None:
             report_progress()
+            await self.cluster.wait_for_server_list()
             newest = self.registry.get_newest(queue)
             entries = [to_entry(newest, stored, load.now_ms) for stored in batch.messages]
             window = await self.windows.read(queue) if entries and load.overflow is not None else None
@@ -123,6 +124,7 @@ class Loader(Mechanism):
             if left or (load.overflow is not None and load.passed + load.expired >= PASSED_MAX):
                 break
         load.rest = load.build_rest(start)
+        await self.cluster.wait_for_server_list()
         if not (load.token and await self.cache.fill(shard, load.token, [], is_last=True, rest=load.rest)):
             return False
         self.waiters.wake_all(queue.uid)

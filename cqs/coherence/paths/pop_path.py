@@ -53,7 +53,6 @@ from cqs.sharding.shard import shard_of
 
 LEASE_MS = TOMBSTONE_MS // 2
 """How long a pop hides what it takes. It begins its delete only in the first half of that."""
-RENEWAL_S_MAX, _POLL_S = 4.0, 0.02
 _log = structlog.get_logger("cqs.pop")
 
 
@@ -167,7 +166,7 @@ class PopPath(Mechanism):
     async def _remove(self, queue: Queue, deleted: Sequence[Received], began_s: float) -> list[Received]:
         """Removes the messages from the cache, and returns those that are this pop's. One call each, since a remove
         tells only how many it knew. Never raises."""
-        await self._wait_for_lease()
+        await self.cluster.wait_for_server_list()  # To wait is as safe as a slower delete.
         try:
             is_arbiter = await self._is_arbiter(queue)
         except (StoreUnavailable, OutcomeUnknown):
@@ -176,13 +175,6 @@ class PopPath(Mechanism):
         if not (is_arbiter and self._is_within(began_s, LEASE_MS)):
             return []
         return [one for one, count in zip(deleted, known, strict=True) if count]
-
-    async def _wait_for_lease(self) -> None:
-        """Waits up to RENEWAL_S_MAX for this node's lease on the list of servers to be renewed. A slow store delays the
-        heartbeat along with the delete. To wait for it is as safe as a slower delete."""
-        router, until_s = self.cluster.router, self.clock.monotonic_s() + RENEWAL_S_MAX
-        while router and not (router.is_leased or router.is_store_failing) and self.clock.monotonic_s() < until_s:
-            await self.clock.sleep(_POLL_S)
 
     async def _is_arbiter(self, queue: Queue) -> bool:
         """Returns whether no other cache than the one that this node uses has begun to serve the shard."""

@@ -23,6 +23,7 @@ FIRST_LIMIT = 2
 SLOW_S = 1.0
 WAIT_S_MAX = 1.0
 _T = TypeVar("_T")
+_U = TypeVar("_U")
 
 
 class TakeLimit:
@@ -34,7 +35,7 @@ class TakeLimit:
         self._limit, self._running = FIRST_LIMIT, 0
         self._waiting: deque[asyncio.Future[None]] = deque()
 
-    async def run(self, take: Callable[[], Awaitable[_T]], otherwise: _T) -> _T:
+    async def run(self, take: Callable[[], Awaitable[_T]], otherwise: _U) -> _T | _U:
         """Returns the take's result, or `otherwise` if its turn does not come within WAIT_S_MAX. Raises as the take
         does."""
         turn: asyncio.Future[None] = asyncio.get_running_loop().create_future()

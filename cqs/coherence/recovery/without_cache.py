@@ -77,7 +77,7 @@ class WithoutCache(Mechanism):
         # The store serves no FIFO queue, and a mark would stop it on the nodes that reach the cache, too.
         if not is_usable and (queue.settings.is_fifo or not await self.marks.try_publish(shard)):
             return FromStore([])
-        received = await self._limit.run(partial(self._take_from_store, queue, request, may_give_up), [])
+        received = await self._limit.run(partial(self._take_from_store, queue, request, may_give_up), list[Received]())
         if received is None:
             return await retake(may_give_up=False)
         received = await self.repeats.filter_needed(queue, received, [one.message for one in received if one.message])

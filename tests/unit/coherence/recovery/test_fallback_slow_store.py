@@ -4,11 +4,12 @@ import asyncio
 
 import pytest
 
+from cqs.cache.interface import Residency
 from cqs.coherence.recovery import take_limit
 from cqs.coherence.recovery.fallback import CACHE_POLL_S, CHOOSE_S
 from cqs.errors import CacheUnavailable, StoreUnavailable
 from cqs.sharding.shard import shard_of
-from tests.cluster import two_nodes
+from tests.cluster import Town, two_nodes
 from tests.engine import PATIENCE_S, make_bench
 from tests.waiting import yield_until
 
@@ -153,3 +154,25 @@ async def test_a_receive_that_is_cancelled_leaves_the_shared_look_to_another():
     first.cancel()
 
     assert sorted(await asyncio.wait_for(second, PATIENCE_S)) == sorted(BODIES)
+
+
+async def test_a_fill_keeps_what_it_has_read_while_it_waits_for_a_heartbeat_that_is_as_slow(monkeypatch):
+    town = Town("x", "y")
+    a = await town.node("a")
+    queue = await a.create("orders")
+    await town.beat()
+    await a.send(queue, *BODIES)
+    await a.engine.cache.drop(shard_of(queue))
+    scan = town.store.scan
+
+    def scan_slowly(*arguments, **options):
+        town.clock.advance_ms(4_500)
+        return scan(*arguments, **options)
+
+    monkeypatch.setattr(town.store, "scan", scan_slowly)
+    monkeypatch.setattr(a.engine.clock, "sleep", lambda _: town.beat())
+
+    await a.engine.coherence.filler.fill(queue)
+
+    assert a.engine.cluster.router.is_leased
+    assert (await a.engine.cache.state(shard_of(queue))).residency is Residency.READY
