@@ -20,6 +20,7 @@ from cqs.coherence.expiry import Expiry
 from cqs.coherence.fault_recorder import FaultRecorder
 from cqs.coherence.idle import IdleQueues
 from cqs.coherence.intents import Intents
+from cqs.coherence.late_receives import LateReceives
 from cqs.coherence.loading.epochs import Epochs
 from cqs.coherence.loading.fill import Filler
 from cqs.coherence.loading.loader import Loader
@@ -150,7 +151,7 @@ class Coherence:
         self.replaced_copies = ReplacedCopies(shared, repeats)
         # A message that is stored again must keep its bytes, encrypted or not.
         originals = Originals(replace(shared, store=raw_store), activity, sync, entries, epochs, marks, updates)
-        lost = LostLeases(shared, filler, releases)
+        lost, late = LostLeases(shared, filler, releases), LateReceives(shared, releases)
         suspect = self.suspect = SuspectCache(shared, sync, marks, leases, updates, releases, lost)
         uncached = WithoutCache(shared, sync, marks, filler, fallback, repeats)
 
@@ -161,7 +162,20 @@ class Coherence:
         self.fifo_path = FifoPath(shared, entries, epochs, dirty, marks, cross_dc, self.write_path, originals)
         self.lease_path = LeasePath(shared, sync, epochs, marks, fallback, leases, deadlines, updates, faults, intents)
         self.read_path = ReadPath(
-            shared, marks, filler, idle, deadlines, expiry, top_ups, updates, repeats, releases, lost, suspect, uncached
+            shared,
+            marks,
+            filler,
+            idle,
+            deadlines,
+            expiry,
+            top_ups,
+            updates,
+            repeats,
+            releases,
+            lost,
+            suspect,
+            uncached,
+            late,
         )
         self.pop_path = PopPath(shared, intents, self.read_path, suspect, releases, updates)
         self.pools = Pools(shared, filler, fallback, leases, self.write_path, originals, idle)

@@ -24,6 +24,7 @@ from cqs.coherence.deadlines import Deadlines
 from cqs.coherence.entries import to_leases
 from cqs.coherence.expiry import Expiry
 from cqs.coherence.idle import IdleQueues
+from cqs.coherence.late_receives import LATE_S, LateReceives
 from cqs.coherence.loading.fill import Filler
 from cqs.coherence.loading.top_up import TopUps
 from cqs.coherence.recovery.dirty_marks import DirtyMarks
@@ -62,6 +63,7 @@ class ReadPath(Mechanism):
     lost_leases: LostLeases
     suspect: SuspectCache
     without_cache: WithoutCache
+    late: LateReceives
 
     async def take(
         self, queue: Queue, request: TakeRequest, is_cache_only: bool = False, *, may_give_up: bool = True
@@ -169,10 +171,12 @@ class ReadPath(Mechanism):
             raise
         if is_contested:
             leased = await self.suspect.drop_stale(queue, leased, attempt_id, began_s)
-        if is_complete:
-            return leased
-        await self.updates.remove_taken(queue, [one for one in leased if one.message is None])
-        return [one for one in leased if one.message is not None]
+        if not is_complete:
+            await self.updates.remove_taken(queue, [one for one in leased if one.message is None])
+            leased = [one for one in leased if one.message is not None]
+        if (took_s := self.clock.monotonic_s() - began_s) >= LATE_S and not queue.settings.is_fifo:
+            return await self.late.renew(queue, leased, took_s)
+        return leased
 
     async def hold_damaged(self, queue: Queue, read: list[Received], attempt_id: str) -> list[Received]:
         """Keeps a FIFO queue's damaged messages in flight, so that none of their group overtakes them, and releases

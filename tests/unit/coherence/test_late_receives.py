@@ -1,0 +1,74 @@
+"""A receive that a slow store has held up does not deliver a message whose visibility timeout is used up."""
+
+import asyncio
+
+import pytest
+
+from cqs.sharding.shard import shard_of
+from tests.cluster import two_nodes
+from tests.waiting import yield_until
+
+VISIBILITY_MS = 20_000
+
+
+async def hold_receive(took_ms):
+    """Node a takes a message from a marked shard, and its check with the store takes so long."""
+    town, a, b, queue = await two_nodes(visibility_ms=VISIBILITY_MS)
+    await a.send(queue, "m")
+    a.engine.coherence.marks.heartbeat_s = float("-inf")
+    leases, is_asked, may_end = town.store.leases, asyncio.Event(), asyncio.Event()
+
+    async def answer_late(*arguments):
+        town.store.leases = leases
+        found = await leases(*arguments)
+        is_asked.set()
+        await may_end.wait()
+        return found
+
+    town.store.leases = answer_late
+    receiving = asyncio.create_task(a.bodies(queue))
+    await yield_until(is_asked.is_set)
+    await town.pass_ms(took_ms)
+
+    async def finish():
+        may_end.set()
+        return await receiving
+
+    return town, b, queue, finish
+
+
+@pytest.mark.parametrize("is_cache_lost", [False, True])
+@pytest.mark.parametrize(("took_ms", "left_ms"), [(9_000, 11_000), (11_000, VISIBILITY_MS), (21_000, VISIBILITY_MS)])
+async def test_the_consumer_has_at_least_half_of_the_timeout(took_ms, left_ms, is_cache_lost):
+    town, b, queue, finish = await hold_receive(took_ms)
+
+    assert await finish() == ["m"]
+
+    await town.pass_ms(left_ms - 1)
+    if is_cache_lost:
+        await town.cache.drop(shard_of(queue))
+    assert await b.bodies(queue) == []
+    await town.pass_ms(1_001)
+    assert await b.bodies(queue) == ["m"]
+
+
+async def test_a_message_that_another_receive_has_taken_meanwhile_is_left_to_it():
+    town, b, queue, finish = await hold_receive(21_000)
+    assert await b.bodies(queue) == ["m"]
+
+    assert await finish() == []
+
+    await town.cache.drop(shard_of(queue))
+    assert await b.bodies(queue) == []
+
+
+async def test_a_message_that_the_cache_has_lost_meanwhile_is_taken_anew():
+    town, b, queue, finish = await hold_receive(11_000)
+    await town.cache.drop(shard_of(queue))
+
+    assert await finish() == ["m"]
+
+    await town.pass_ms(VISIBILITY_MS - 1)
+    assert await b.bodies(queue) == []
+    await town.pass_ms(1_001)
+    assert [one.received.receive_count for one in await b.receive(queue)] == [2]
