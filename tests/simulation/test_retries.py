@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from cqs.api.invocations import identify_messages
 from tests.simulation.plan import FIFO, POOL, STANDARD, Plan
 from tests.simulation.world import simulate
 
@@ -32,6 +33,8 @@ def test_retries_take_effect_once_through_kills_of_nodes(queue, seed):
 
 def test_a_node_that_takes_equal_calls_for_retries_loses_messages(monkeypatch):
     numbers = iter(range(10**6))
-    monkeypatch.setattr("cqs.api.invocations.parse_attempt", lambda _: 2 + next(numbers) % 250)
+    monkeypatch.setattr(
+        "cqs.api.pipeline.identify_messages", lambda *call: identify_messages(*call, 2 + next(numbers) % 250)
+    )
 
     assert "lost among equal sends" in find_rules(LOSSY)
