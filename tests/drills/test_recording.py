@@ -27,6 +27,7 @@ from tests.drills.drills import DRILLS
 from tests.drills.load import Run
 from tests.drills.result import Result
 from tests.drills.verdict import Verdict
+from tests.needs import absent
 
 @pytest.fixture
 def place(end):
@@ -39,7 +40,8 @@ def test_drill(drill, end, place, record):
     if end == "crashes":
         os._exit(1)
     if end == "is skipped":
-        pytest.skip()
+        os.environ.pop("CI", None)
+        absent("needs nothing", "do nothing")
     assert end != "raises"
     verdict = Verdict(attempted=5, acknowledged=5, lost=int(end == "loses"))
     record(Result(drill, False, 3, Run(drill.load, lambda: [1], 3), verdict, 1.0))

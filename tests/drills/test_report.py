@@ -21,6 +21,7 @@ from tests.drills.place import Kind
 from tests.drills.report import MANUAL, Row, commit_here, insert_totals, keep, list_stale, page, read_rows
 from tests.drills.result import LOST_IN_POPS, Result
 from tests.drills.verdict import Cause, Verdict
+from tests.needs import absent
 
 ROW = Row(
     name=DRILLS[1].name, place="here", is_long=False, messages=2_000, seed=7, load="light", acknowledged=1_999, lost=0,
@@ -103,7 +104,7 @@ def test_rows_that_are_kept_at_once_all_reach_the_manual(tmp_path: Path) -> None
 ])  # fmt: skip
 def test_what_is_stale_or_missing_is_listed(change: dict[str, object], problem: str, tmp_path: Path) -> None:
     if not (commit := commit_here().removesuffix("+")):
-        pytest.skip("this is no Git repository")
+        absent("needs the git history", "git clone")
     row = dataclasses.replace(ROW, commit=commit, place=str(Kind.PAIR))
     rows = [dataclasses.replace(row, name=drill.name) for drill in DRILLS if not drill.is_apart]
     (tmp_path / MANUAL.name).write_text(insert_totals(MANUAL.read_text(), rows))

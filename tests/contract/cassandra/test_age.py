@@ -64,7 +64,8 @@ class Traffic:
         return left
 
     async def write_unannounced(self, message: Message) -> None:
-        await self._store.session.write([_insert(self._queue.storage_id, 0, message, self._clock.now_ms())])
+        insert, _ = _insert(self._queue.storage_id, 0, message, self._clock.now_ms())
+        await self._store.session.write([insert])
 
     def watch(self, node: CassandraStore) -> CassandraStore:
         read = node.session.read
@@ -423,7 +424,9 @@ class TestAge(OnCassandra):
         clock.advance_ms(3 * 1_440 * MINUTE_MS)
         await store.delete(queue, [message.address])
 
-        statement, (*columns, _, ttl_s) = _insert(queue.storage_id, 0, message, clock.now_ms())
-        await store.session.write([cql.Write(statement, (*columns, (clock.now_ms() - MINUTE_MS) * 1_000, ttl_s))])
+        insert, _ = _insert(queue.storage_id, 0, message, clock.now_ms())
+        *columns, _, ttl_s = insert.values
+        values = (*columns, (clock.now_ms() - MINUTE_MS) * 1_000, ttl_s)
+        await store.session.write([cql.Write(insert.statement, values)])
 
         assert await store.filter_stored(queue, [message.address]) == set()
