@@ -17,7 +17,7 @@ from cqs.cache.interface import Outcome, Received
 from cqs.coherence.entries import to_leases
 from cqs.coherence.releases import Releases
 from cqs.coherence.shared import Mechanism
-from cqs.errors import CacheUnavailable
+from cqs.errors import CacheUnavailable, OutcomeUnknown, StoreUnavailable
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
 
@@ -31,26 +31,44 @@ class LateReceives(Mechanism):
 
     releases: Releases
 
-    async def renew(self, queue: Queue, leased: list[Received], took_s: float) -> list[Received]:
-        """Returns the messages that may be delivered, after a receive that took so long. One whose lease needs a
-        renewal and gets none is left out: another receive has it, or it is given back. Never raises."""
-        took_ms, kept, renewed, unknown = round(took_s * 1_000), [], [], []
+    async def renew(self, queue: Queue, leased: list[Received], began_s: float) -> list[Received]:
+        """Returns the messages that may be delivered by a receive that began at that monotonic time. It leaves out
+        those that another receive has by now, and gives back those whose lease is ending and can't be renewed. Raises
+        StoreUnavailable, OutcomeUnknown, after giving all back."""
+        if not any(self._is_half_used(one, began_s) for one in leased):
+            return leased
+        await self.cluster.wait_for_server_list()
+        kept, renewed, ending = list[Received](), list[Received](), list[Received]()
         for one in leased:
-            if one.hidden_until_ms <= one.received_ms or one.hidden_until_ms - self.clock.now_ms() > took_ms:
+            if not self._is_half_used(one, began_s):
                 kept.append(one)
                 continue
-            later = replace(one, hidden_until_ms=one.hidden_until_ms + took_ms)
-            try:
-                outcome = await self.cache.hide(shard_of(queue), one.ticket, later.hidden_until_ms, may_shorten=False)
-            except CacheUnavailable:
-                outcome = Outcome.GONE
+            later = replace(one, hidden_until_ms=one.hidden_until_ms + self._measure_ms(began_s))
+            outcome = await self._extend(queue, later)
             if outcome is Outcome.DONE:
                 kept.append(later)
                 renewed.append(later)
             elif outcome is Outcome.GONE:
-                unknown.append(one)
+                (kept if one.hidden_until_ms - self.clock.now_ms() > LATE_S * 1_000 else ending).append(one)
+        if ending:
+            await self.releases.give_back(queue, ending)  # `release` would forget another receive's newer lease.
         if renewed and self.shared.is_leases_on:
-            self.store.lease_soon(queue, to_leases(renewed))
-        if unknown:
-            await self.releases.release(queue, unknown, "")
+            try:
+                await self.store.lease(queue, to_leases(renewed))  # Other nodes may be serving from the store.
+            except (StoreUnavailable, OutcomeUnknown):
+                await self.releases.give_back(queue, kept)
+                raise
         return kept
+
+    def _measure_ms(self, began_s: float) -> int:
+        return round((self.clock.monotonic_s() - began_s) * 1_000)
+
+    def _is_half_used(self, one: Received, began_s: float) -> bool:
+        left_ms = one.hidden_until_ms - self.clock.now_ms()
+        return one.hidden_until_ms > one.received_ms and left_ms <= self._measure_ms(began_s)
+
+    async def _extend(self, queue: Queue, later: Received) -> Outcome:
+        try:
+            return await self.cache.hide(shard_of(queue), later.ticket, later.hidden_until_ms, may_shorten=False)
+        except CacheUnavailable:
+            return Outcome.GONE

@@ -196,6 +196,7 @@ class Loader(Mechanism):
         reading = asyncio.ensure_future(_read_next(batches))
         try:
             while not (await asyncio.wait((reading,), timeout=RENEW_S))[0]:
+                await self.cluster.wait_for_server_list()
                 if not await self.cache.fill(shard_of(load.queue), load.token, [], is_last=False):
                     load.token = 0
                     return None

@@ -174,8 +174,8 @@ class ReadPath(Mechanism):
         if not is_complete:
             await self.updates.remove_taken(queue, [one for one in leased if one.message is None])
             leased = [one for one in leased if one.message is not None]
-        if (took_s := self.clock.monotonic_s() - began_s) >= LATE_S and not queue.settings.is_fifo:
-            return await self.late.renew(queue, leased, took_s)
+        if self.clock.monotonic_s() - began_s >= LATE_S and not queue.settings.is_fifo:
+            return await self.late.renew(queue, leased, began_s)
         return leased
 
     async def hold_damaged(self, queue: Queue, read: list[Received], attempt_id: str) -> list[Received]:

@@ -5,15 +5,19 @@ import asyncio
 import pytest
 
 from cqs.sharding.shard import shard_of
-from tests.cluster import two_nodes
+from tests.cluster import Town
 from tests.waiting import yield_until
 
 VISIBILITY_MS = 20_000
 
 
-async def hold_receive(took_ms):
+async def hold_receive(took_ms, *servers):
     """Node a takes a message from a marked shard, and its check with the store takes so long."""
-    town, a, b, queue = await two_nodes(visibility_ms=VISIBILITY_MS)
+    town = Town(*servers)
+    a, b = await town.node("a"), await town.node("b")
+    queue = await a.create("orders", visibility_ms=VISIBILITY_MS)
+    await town.beat()
+    await town.beat()
     await a.send(queue, "m")
     a.engine.coherence.marks.heartbeat_s = float("-inf")
     leases, is_asked, may_end = town.store.leases, asyncio.Event(), asyncio.Event()
@@ -62,13 +66,26 @@ async def test_a_message_that_another_receive_has_taken_meanwhile_is_left_to_it(
     assert await b.bodies(queue) == []
 
 
-async def test_a_message_that_the_cache_has_lost_meanwhile_is_taken_anew():
-    town, b, queue, finish = await hold_receive(11_000)
+@pytest.mark.parametrize(("took_ms", "left_ms"), [(11_000, 9_000), (21_000, VISIBILITY_MS)])
+async def test_a_lease_that_the_cache_has_lost_is_kept_while_it_lasts_and_otherwise_taken_anew(took_ms, left_ms):
+    town, b, queue, finish = await hold_receive(took_ms)
     await town.cache.drop(shard_of(queue))
 
     assert await finish() == ["m"]
 
-    await town.pass_ms(VISIBILITY_MS - 1)
+    await town.pass_ms(left_ms - 1)
     assert await b.bodies(queue) == []
     await town.pass_ms(1_001)
-    assert [one.received.receive_count for one in await b.receive(queue)] == [2]
+    assert await b.bodies(queue) == ["m"]
+
+
+async def test_the_renewal_waits_for_a_heartbeat_that_is_as_late(monkeypatch):
+    town, b, queue, finish = await hold_receive(10_000, "x", "y")
+    town.clock.advance_ms(5_000)
+    monkeypatch.setattr(town.clock, "sleep", lambda _: town.beat())
+
+    assert await finish() == ["m"]
+
+    monkeypatch.undo()
+    await town.pass_ms(VISIBILITY_MS - 1)
+    assert await b.bodies(queue) == []

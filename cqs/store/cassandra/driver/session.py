@@ -160,13 +160,16 @@ class Session(ClusterConnection):
             return [(datetime.fromtimestamp(await self._ring_clock.read(self._list_pools()), UTC),)]
         make = partial(self._bound, statement, values)
         call = partial(self._call, Kind.READ, statement, make, profile, is_of_quorum=profile == PLAIN)
-        return (await self._read(statement, values, call)).rows
+        return (await self._read(statement, values, profile, call)).rows
 
     async def _read(
-        self, statement: Statement, values: Sequence[object], call: Callable[[], Awaitable[_Answer]]
+        self, statement: Statement, values: Sequence[object], profile: str, call: Callable[[], Awaitable[_Answer]]
     ) -> _Answer:
-        """Makes an admitted read: a vital one at once, and any other in its turn, for which it waits up to
-        READ_WAIT_S_MAX. Statements about a queue's messages begin with its storage id."""
+        """Makes an admitted read in its turn, for which it waits up to READ_WAIT_S_MAX. Statements about a queue's
+        messages begin with its storage id. No turn is needed by vital reads, by bodies, which have their own budgets,
+        and by reads that need more than a local quorum: those would fill the window when one node hangs."""
+        if profile != PLAIN or statement is statements.READ_MESSAGES:
+            return await call()
         began_s = self._now_s()
         if statement in statements.VITAL:
             has_failed = True
@@ -175,6 +178,8 @@ class Session(ClusterConnection):
                 return answer
             finally:
                 self._read_window.observe(statement, began_s, self._now_s(), has_failed=has_failed)
+        if self._held_back >= WAITING_MAX:
+            raise StoreUnavailable(f"Cassandra at {self._place} is behind: {WAITING_MAX} reads wait for their turn.")
         turn = values[0] if values and isinstance(values[0], int) else statement
         self._held_back += 1
         try:
@@ -214,7 +219,7 @@ class Session(ClusterConnection):
         while True:
             self._admit([Write(statement, values)])
             call = partial(self._call, Kind.READ, statement, make, profile, paging_state, tries=1)
-            answer = await self._read(statement, values, call)
+            answer = await self._read(statement, values, profile, call)
             yield answer.rows
             if (paging_state := answer.paging_state) is None:
                 return
@@ -287,7 +292,7 @@ class Session(ClusterConnection):
         found = [one.statement for one in asked]
         if statements.EVEN_IN_SILENCE.isdisjoint(found):
             self._breaker.check()
-        if self._count_waiting() + self._held_back >= WAITING_MAX and statements.VITAL.isdisjoint(found):
+        if self._count_waiting() >= WAITING_MAX and statements.VITAL.isdisjoint(found):
             raise StoreUnavailable(f"Cassandra at {self._place} is behind: {WAITING_MAX} requests wait for an answer.")
         if self._detector is not None:
             self._detector.watch()

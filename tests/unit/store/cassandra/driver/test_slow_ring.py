@@ -10,7 +10,7 @@ from cqs.store.cassandra import Options
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.driver import session as session_module
 from cqs.store.cassandra.driver.congestion import READS
-from cqs.store.cassandra.driver.connect import PLAIN, make_cluster
+from cqs.store.cassandra.driver.connect import PLAIN, REPLICAS, make_cluster
 from cqs.store.cassandra.driver.direct_write import Attempt
 from cqs.store.cassandra.driver.hedging import HEDGE_S, SAMPLES
 from cqs.store.cassandra.statements import Write
@@ -88,6 +88,17 @@ async def test_one_queue_leaves_room_for_the_reads_of_another():
     reads += await start_reads(session, [2])
 
     await yield_until(lambda: len(nodes.held) == busy + 1)
+    await nodes.answer_all(reads)
+
+
+async def test_reads_that_wait_for_every_replica_take_no_room():
+    nodes = Holding()
+    session = session_of(nodes)
+    reads = [asyncio.create_task(session.read(cql.LEASE_MINUTES, (queue, 0), REPLICAS)) for queue in range(100)]
+
+    reads += await start_reads(session, range(100))
+
+    assert len(nodes.held) == 100 + READS.first
     await nodes.answer_all(reads)
 
 
