@@ -137,7 +137,7 @@ class Queue(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     @property
     def storage_id(self) -> int:
         """Returns the 63-bit id under which this shard's messages are stored and cached."""
-        return (derive_uid(self.uid, self.shard) if self.shard else self.uid) << GENERATION_BITS | self.generation
+        return derive_storage_id(self.uid, self.generation, self.shard)
 
     @property
     def shard_uid(self) -> int:
@@ -202,6 +202,11 @@ def _share_settings(settings: Settings) -> Settings:
 @lru_cache(SHARED_MAX)
 def _share_tags(*items: tuple[str, str]) -> dict[str, str]:
     return dict(items)
+
+
+def derive_storage_id(queue_uid: int, generation: int, shard: int = 0) -> int:
+    """Returns the id under which a shard's messages are stored. Stored data bears it, so it must never change."""
+    return (derive_uid(queue_uid, shard) if shard else queue_uid) << GENERATION_BITS | generation
 
 
 def name_of_arn(arn: str) -> QueueName | None:

@@ -70,9 +70,7 @@ class Receipts:
             + receipt.receive_number.to_bytes(7)
             + receipt.received_ms.to_bytes(6)
         )
-        mac = self._keyed.copy()
-        mac.update(plain)
-        handle = b2a_base64(plain + mac.digest(), newline=False).decode()
+        handle = b2a_base64(plain + self._sign(plain), newline=False).decode()
         if len(self._written) >= REMEMBERED_MAX:
             self._written.clear()
         self._written[handle] = receipt
@@ -95,11 +93,14 @@ class Receipts:
         if len(raw) != _BYTES:
             return None
         plain = raw[:-_MAC_BYTES]
-        mac = self._keyed.copy()
-        mac.update(plain)
-        if not hmac.compare_digest(raw[-_MAC_BYTES:], mac.digest()):
+        if not hmac.compare_digest(raw[-_MAC_BYTES:], self._sign(plain)):
             return None
         number = int.from_bytes(plain, "big")
         return Receipt(
             number >> 152, number >> 104 & (1 << 48) - 1, number >> 48 & (1 << 56) - 1, number & (1 << 48) - 1
         )
+
+    def _sign(self, plain: bytes) -> bytes:
+        mac = self._keyed.copy()
+        mac.update(plain)
+        return mac.digest()

@@ -66,7 +66,7 @@ def identify_messages(
     caller: Caller,
     queue_uid: int,
     entries: Sequence[SendMessageRequest | SendMessageBatchRequestEntry],
-    attempt: int = 1,
+    attempt: int,
 ) -> list[tuple[Invocation, bytes]] | None:
     """Returns the identity of each message of a send with the MD5 of its body, or None if the call has no id or is not
     valid Unicode. The answer needs that MD5 anyway, so the key covers it in place of the body."""

@@ -340,7 +340,7 @@ class Pipeline:
             request_bytes += len(call.request.body)
             trace_header = find_trace_header(call.head) if TRACE_ID in call.head else None
             entries = _list_entries(call) if group.is_batch else (call.given,)
-            identities = needs_invocation and identify_messages(call.head, call.caller, queue.uid, entries)
+            identities = needs_invocation and identify_messages(call.head, call.caller, queue.uid, entries, attempt=1)
             for entry in entries:
                 given = messages.parse_message(
                     engine, queue, entry, trace_header, identities.pop(0) if identities else None

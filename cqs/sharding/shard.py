@@ -6,8 +6,7 @@ from functools import lru_cache
 
 import msgspec
 
-from cqs.layout import derive_uid
-from cqs.queue import GENERATION_BITS, Queue
+from cqs.queue import GENERATION_BITS, Queue, derive_storage_id
 
 _DIGITS = "0123456789abcdefghijklmnopqrstuvwxyz"
 _ID_BITS = 64
@@ -35,7 +34,7 @@ def shard_of(queue: Queue) -> Shard:
 @lru_cache(_SHARED_MAX)
 def _share_shard(uid: int, generation: int, is_fifo: bool, number: int) -> Shard:
     """A call looks its shard up in many dictionaries, which find the same object without hashing or comparing it."""
-    return Shard((derive_uid(uid, number) if number else uid) << GENERATION_BITS | generation, is_fifo, number)
+    return Shard(derive_storage_id(uid, generation, number), is_fifo, number)
 
 
 def find_first(shard: Shard) -> Shard:
@@ -43,7 +42,7 @@ def find_first(shard: Shard) -> Shard:
     if not shard.number:
         return shard
     uid, generation = divmod(shard.storage_id, 1 << GENERATION_BITS)
-    return Shard(derive_uid(uid, -shard.number) << GENERATION_BITS | generation, shard.is_fifo)
+    return Shard(derive_storage_id(uid, generation, -shard.number), shard.is_fifo)
 
 
 def format_tag(shard: Shard) -> bytes:

@@ -22,8 +22,8 @@ from typing import Annotated, Any, Generic, TypeVar
 import msgspec
 
 from cqs.features import LAST_FORMAT, list_used
-from cqs.layout import SHARDS_MAX, derive_uid
-from cqs.queue import GENERATION_BITS, Queue
+from cqs.layout import SHARDS_MAX
+from cqs.queue import Queue, derive_storage_id
 from cqs.store.interface import Unreadable
 
 T = TypeVar("T")
@@ -55,7 +55,7 @@ def list_storage_ids(rows: Iterable[Sequence[Any]]) -> set[int]:
     """Returns the ids under which existing queues store messages, from rows of uid, generation and definition. A
     definition that is not of format 1 may be unreadable, so it counts with all shards that it could have."""
     return {
-        derive_uid(uid, shard) << GENERATION_BITS | (generation or 0)
+        derive_storage_id(uid, generation or 0, shard)
         for uid, generation, text in rows
         if uid is not None
         for shard in range(1 if str(text).startswith('{"account"') else SHARDS_MAX)

@@ -10,7 +10,7 @@ LEDBAT (RFC 6817) does: the lowest recent latency is that of a quiet store, and 
 Large requests are not timed, since their own size makes them slow.
 
 A node whose heartbeats or reads of the dirty marks are late can't trust Redis, and reads from Cassandra for every
-receive. Without the window of reads, a ring that is slow for a moment would stay slow for as long as consumers ask:
+receive. Without a limit on reads, a ring that is slow for a moment would stay slow for as long as consumers ask:
 
     Cassandra is slow ──► heartbeats wait behind other requests ──► Redis is not trusted
             ▲                                                            │

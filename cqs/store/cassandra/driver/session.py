@@ -5,9 +5,11 @@ slow, and retried once when an attempt ends without an answer. Each attempt gets
 for as long as that only delays calls. While half of the nodes or more are down, waiting is of little use: both attempts
 together get two thirds of `request_ms`, less the time that a write has waited for earlier writes to its partition.
 Conditional writes are sent once. Writes of messages and leases are first tried in a cheaper way (`direct_write`),
-within the same time. `failure_detector` keeps all of them from waiting for one node that was lost. One small write at a
-time is timed for `congestion` and `hedging`, and each vital read for the former. Other reads wait here for their
-window, in turns by queue.
+within the same time. `failure_detector` keeps all of them from waiting for one node that was lost.
+
+The session measures latency so as not to overload the ring. It times one small write at a time, for `congestion` and
+`hedging`. It also times each vital read, such as that of the dirty marks, and that latency sets how many other reads
+may be in flight. The rest wait here, and their queues take turns.
 
 Each host has its own guardrails, so a request that one refuses is sent to one other (`refusals`). A host with a wrong
 clock is sent none (`ring_clock`).
