@@ -9,7 +9,7 @@ It looks twice, because between append and put every message is briefly in the s
 return of a message deleted meanwhile (a removal also leaves a tombstone).
 
     a pass           the marked queues (`cqs.coherence.activity`), every PASS_MS
-    a full pass      all queues, slowly, for what no mark tells of
+    a full pass      the other queues, slowly, for what no mark tells of
     the cold pass    all queues, quickly, by the node that made a cold start: nobody knows which hold messages
 
 A node that dies between append and put leaves a message that its sender does not know about. So when a node is gone, a
@@ -147,10 +147,11 @@ class Sweep(Mechanism):
             self._began_ms, self._is_logged = now_ms, bool(self.problem)
 
     async def _run_full_pass(self) -> None:
-        """Sweeps all queues slowly. The order is random, so that frequent changes of the maintaining node starve no
-        queue."""
+        """Sweeps the queues without a mark, slowly. The order is random, so that frequent changes of the maintaining
+        node starve no queue."""
         if self.cluster.maintenance.is_held:
-            shards = self.registry.list_shards()
+            marked = {queue.storage_id for queue in self.activity.list_marked()}
+            shards = [shard for shard in self.registry.list_shards() if shard.storage_id not in marked]
             queues = self.shared.rng.sample(shards, len(shards))
             await self._sweep(queues, FULL_PAUSE_MS, lambda: self.cluster.maintenance.is_held)
 

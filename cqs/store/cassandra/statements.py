@@ -357,6 +357,11 @@ def whole(rows: Iterable[Row]) -> list[Row]:
     return [row for row in rows if None not in row]
 
 
+def count_partitions(statement: Statement, values: Sequence[Any]) -> int:
+    """Returns how many of a queue's partitions a read covers."""
+    return len(values[1]) if statement is OCCUPIED_ROWS else 1
+
+
 def count_bytes(values: Iterable[object]) -> int:
     """Returns the size of the blobs among a row's or a statement's values."""
     return sum([len(value) for value in values if type(value) is bytes])

@@ -1,5 +1,5 @@
-"""A limit on the bytes that are on their way to or from Cassandra, shared fairly between queues. Where the
-number of requests matters, each counts as one byte.
+"""A limit on the bytes that are on their way to or from Cassandra, shared fairly between queues. The same
+class limits reads, with partitions in place of bytes.
 
 Cassandra serves requests in the order of their arrival, so all that is in flight delays every other queue, and the
 heartbeats. The excess waits here instead:

@@ -183,9 +183,10 @@ class Session(ClusterConnection):
         if self._held_back >= WAITING_MAX:
             raise StoreUnavailable(f"Cassandra at {self._place} is behind: {WAITING_MAX} reads wait for their turn.")
         turn = values[0] if values and isinstance(values[0], int) else statement
+        weigh = partial(self._weigh, statements.count_partitions(statement, values))
         self._held_back += 1
         try:
-            await self._read_budget.acquire(turn, lambda: 1, began_s, READ_WAIT_S_MAX)
+            weight = await self._read_budget.acquire(turn, weigh, began_s, READ_WAIT_S_MAX)
         except StoreBehind as error:  # That would tell the caller that its whole call had no effect.
             raise StoreUnavailable(f"Cassandra at {self._place} is behind: a read got no turn in time.") from error
         finally:
@@ -195,7 +196,12 @@ class Session(ClusterConnection):
                 self._breaker.check()
             return await call()
         finally:
-            self._read_budget.release(turn, 1)
+            self._read_budget.release(turn, weight)
+
+    def _weigh(self, partitions: int) -> int:
+        """Returns how much of the window a read takes. Each partition takes one of Cassandra's threads. But a read gets
+        a quarter at most, and its queue half, or the receives would all wait behind one scan."""
+        return min(partitions, int(self._read_window.size) // 4)
 
     async def _ask_time(self, host: Any) -> float:
         statement = statements.READ_NOW

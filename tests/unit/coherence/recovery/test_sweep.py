@@ -122,6 +122,25 @@ async def test_a_pass_makes_way_when_a_node_is_gone() -> None:
     assert town.clock.now_ms() - began_ms <= NODE_TTL_MS + QUEUE_PAUSE_MS
 
 
+async def let_marks_end(town: Town, bench: Bench) -> None:
+    town.clock.advance_ms(2 * PERIOD_MS)
+    await town.beat()
+    await bench.engine.coherence.sweep.activity.read()
+
+
+async def test_a_full_pass_leaves_the_marked_queues_to_the_other_passes() -> None:
+    town, a, _ = await one_that_was_never_put()
+    sweep = a.engine.coherence.sweep
+    await sweep.activity.read()
+
+    await run_for(town, a, run_loop(a.engine, "full sweep"), 2 * PASS_MS)
+    assert sweep.found == 0
+    await let_marks_end(town, a)
+    await run_for(town, a, run_loop(a.engine, "full sweep"), 2 * PASS_MS)
+
+    assert sweep.found == 1
+
+
 async def test_what_no_mark_tells_of_is_found_by_a_full_pass() -> None:
     town, a, queue = await one_that_was_never_put()
     town.clock.advance_ms(2 * PERIOD_MS)
@@ -405,6 +424,7 @@ async def test_a_backlog_is_read_again_when_the_cache_may_have_lost_some_of_it(e
         town.clock.advance_ms(1)
         await town.node("b")
     else:
+        await let_marks_end(town, a)
         await run_for(town, a, run_loop(a.engine, "full sweep"), int(BACKLOG_TRUSTED_S * 1_000) + 2 * PASS_MS)
     await town.beat()
     await a.engine.background.drain()

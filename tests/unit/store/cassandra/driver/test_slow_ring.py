@@ -26,7 +26,7 @@ class Holding(Nodes):
         self.held = []
 
     def add_callbacks(self, done, failed, arguments, *others):
-        if self.asked[-1][0] == cql.LEASE_MINUTES.cql:
+        if self.asked[-1][0] in (cql.LEASE_MINUTES.cql, cql.OCCUPIED_ROWS.cql):
             self.held.append(lambda: done([], *arguments))
         else:
             super().add_callbacks(done, failed, arguments, *others)
@@ -88,6 +88,22 @@ async def test_one_queue_leaves_room_for_the_reads_of_another():
     reads += await start_reads(session, [2])
 
     await yield_until(lambda: len(nodes.held) == busy + 1)
+    await nodes.answer_all(reads)
+
+
+@pytest.mark.parametrize("took_s", [(), (0.001, 1.0, 1.0, 1.0)], ids=["quick", "slow"])
+async def test_a_scan_of_all_partitions_goes_in_parts_and_leaves_room_for_receives(took_s):
+    nodes = Holding()
+    session = session_of(nodes)
+    await read_marks(session, nodes, *took_s)
+    parts = cql.split_keys(range(100), cql.PARTITION_KEYS_MAX)
+    reads = [asyncio.create_task(session.read(cql.OCCUPIED_ROWS, (1, list(part), 0, 1))) for part in parts]
+    await asyncio.sleep(0)
+    assert len(nodes.held) == 2
+
+    reads += await start_reads(session, range(2, 6))
+
+    await yield_until(lambda: len(nodes.held) == 6)
     await nodes.answer_all(reads)
 
 
