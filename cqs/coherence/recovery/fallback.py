@@ -79,6 +79,8 @@ CACHE_POLL_S = 0.1
 CHOOSE_S = 2.0
 """After so long a take that goes row by row makes do with the messages that it has, whose visibility timeouts are
 running. With a consistency hint, a take holds nothing until it has read all rows."""
+LATE_MS = 5_000
+"""A message that a take has held so long, and for half of its visibility timeout, is not delivered."""
 CHOICES_MAX = 3
 """A take chooses again if all that it chose turns out to be deleted or damaged."""
 Held = list[Received]
@@ -133,6 +135,7 @@ class Fallback(Mechanism):
                 if held and others:
                     await self._wait_for_rivals(began_s)
                 kept = await self._enter_in_cache(queue, await self._filter_won(queue, held), epoch)
+                kept = self._filter_timely(queue, kept)
                 await self.leases.withdraw(queue, _subtract(leased, kept), _subtract(chosen, leased))
             except BaseException:
                 self.leases.discard(shard, [one.address for one in held])
@@ -256,6 +259,14 @@ class Fallback(Mechanism):
             return held
         leases = await self.store.leases(queue, [one.address for one in held])
         return self._keep_ours(queue, held, [None if lease is None else lease.receive_number for lease in leases])
+
+    def _filter_timely(self, queue: Queue, held: Held) -> Held:
+        """Leaves out the messages whose timeout a slow store has nearly used up: the next receive would get them
+        too."""
+        now_ms = self.clock.now_ms()
+        late = [one for one in held if now_ms - one.received_ms >= max(LATE_MS, one.hidden_until_ms - now_ms)]
+        self.leases.discard(shard_of(queue), [one.address for one in late])
+        return _subtract(held, late)
 
     def _keep_ours(self, queue: Queue, held: Held, numbers: Sequence[int | None]) -> Held:
         """Returns the messages whose receive number is the one given for them; the others are released."""

@@ -33,7 +33,7 @@ one had acknowledged but not replicated when it died. A standalone node does not
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from itertools import takewhile
 from typing import Any
@@ -114,6 +114,8 @@ class Sweep(Mechanism):
         """Whether a node has gone, and no pass has begun since."""
         self.unseen: Sequence[Queue] = ()
         """The queues that nobody has looked at since this node made a cold start."""
+        self._in_pass: set[int] = set()
+        """The storage ids of the queues that the last ordinary pass has chosen."""
         self._incarnations: set[str] = set()
         self._backlogs: TTLCache[int, _Backlog] = TTLCache(BACKLOGS_MAX, BACKLOG_TRUSTED_S, self.clock.monotonic_s)
         self._began_ms, self._is_logged = 0, False
@@ -147,12 +149,11 @@ class Sweep(Mechanism):
             self._began_ms, self._is_logged = now_ms, bool(self.problem)
 
     async def _run_full_pass(self) -> None:
-        """Sweeps the queues without a mark, slowly. The order is random, so that frequent changes of the maintaining
-        node starve no queue."""
+        """Sweeps the queues that the last ordinary pass has left out, slowly. The order is random, so that frequent
+        changes of the maintaining node starve no queue."""
         if self.cluster.maintenance.is_held:
-            marked = {queue.storage_id for queue in self.activity.list_marked()}
-            shards = [shard for shard in self.registry.list_shards() if shard.storage_id not in marked]
-            queues = self.shared.rng.sample(shards, len(shards))
+            shards = self.registry.list_shards()
+            queues = (one for one in self.shared.rng.sample(shards, len(shards)) if one.storage_id not in self._in_pass)
             await self._sweep(queues, FULL_PAUSE_MS, lambda: self.cluster.maintenance.is_held)
 
     async def _run_cold_pass(self) -> Sleep | None:
@@ -183,9 +184,10 @@ class Sweep(Mechanism):
         queues = self.activity.list_marked()
         if not self.activity.is_complete:
             queues = list({one.shard_uid: one for one in (*queues, *self.registry.list_shards())}.values())
+        self._in_pass = {queue.storage_id for queue in queues}
         await self._sweep(queues, 0 if is_urgent else QUEUE_PAUSE_MS, is_wanted)
 
-    async def _sweep(self, queues: Sequence[Queue], pause_ms: int, is_wanted: Callable[[], bool]) -> list[Queue]:
+    async def _sweep(self, queues: Iterable[Queue], pause_ms: int, is_wanted: Callable[[], bool]) -> list[Queue]:
         """Sweeps these queues while `is_wanted`, and returns those that were skipped for an error."""
         skipped = []
         async with asyncio.TaskGroup() as rechecks:

@@ -14,6 +14,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import partial
+from weakref import WeakValueDictionary
 
 import msgspec
 
@@ -54,7 +55,8 @@ class WithoutCache(Mechanism):
 
     def __post_init__(self) -> None:
         super().__post_init__()
-        self._limit = TakeLimit(self.clock)
+        self._limits: WeakValueDictionary[int, TakeLimit] = WeakValueDictionary()
+        """By storage id, for as long as a take runs or waits."""
 
     async def take(
         self,
@@ -77,7 +79,8 @@ class WithoutCache(Mechanism):
         # The store serves no FIFO queue, and a mark would stop it on the nodes that reach the cache, too.
         if not is_usable and (queue.settings.is_fifo or not await self.marks.try_publish(shard)):
             return FromStore([])
-        received = await self._limit.run(partial(self._take_from_store, queue, request, may_give_up), list[Received]())
+        limit = self._limits.setdefault(queue.storage_id, TakeLimit(self.clock))
+        received = await limit.run(partial(self._take_from_store, queue, request, may_give_up), list[Received]())
         if received is None:
             return await retake(may_give_up=False)
         received = await self.repeats.filter_needed(queue, received, [one.message for one in received if one.message])

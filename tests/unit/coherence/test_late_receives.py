@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from cqs.sharding.shard import shard_of
-from tests.cluster import Town
+from tests.cluster import Town, two_nodes
 from tests.waiting import yield_until
 
 VISIBILITY_MS = 20_000
@@ -89,3 +89,24 @@ async def test_the_renewal_waits_for_a_heartbeat_that_is_as_late(monkeypatch):
     monkeypatch.undo()
     await town.pass_ms(VISIBILITY_MS - 1)
     assert await b.bodies(queue) == []
+
+
+@pytest.mark.parametrize(("took_ms", "bodies"), [(9_000, ["m"]), (11_000, []), (21_000, [])])
+async def test_a_slow_receive_from_the_store_leaves_its_message_to_the_next(monkeypatch, took_ms, bodies):
+    town, a, b, _ = await two_nodes()
+    queue = await a.create("slow", visibility_ms=VISIBILITY_MS)
+    await town.beat()
+    await a.send(queue, "m")
+    await town.cache.drop(shard_of(queue))
+    monkeypatch.setattr(a.engine.coherence.filler, "start", lambda queue: None)
+    lease = town.store.lease
+
+    async def write_late(*arguments):
+        town.store.lease = lease
+        await town.pass_ms(took_ms)
+        await lease(*arguments)
+
+    town.store.lease = write_late
+
+    assert await a.bodies(queue) == bodies
+    assert [*bodies, *await b.bodies(queue)] == ["m"]

@@ -8,8 +8,8 @@ Conditional writes are sent once. Writes of messages and leases are first tried 
 within the same time. `failure_detector` keeps all of them from waiting for one node that was lost.
 
 The session measures latency so as not to overload the ring. It times one small write at a time, for `congestion` and
-`hedging`. It also times each vital read, such as that of the dirty marks, and that latency sets how many other reads
-may be in flight. The rest wait here, and their queues take turns.
+`hedging`. It also times each vital read, such as that of the dirty marks, and that latency sets how many searches
+for messages and leases may be in flight. The rest wait here, and their queues take turns.
 
 Each host has its own guardrails, so a request that one refuses is sent to one other (`refusals`). A host with a wrong
 clock is sent none (`ring_clock`).
@@ -167,22 +167,21 @@ class Session(ClusterConnection):
     async def _read(
         self, statement: Statement, values: Sequence[object], profile: str, call: Callable[[], Awaitable[_Answer]]
     ) -> _Answer:
-        """Makes an admitted read in its turn, for which it waits up to READ_WAIT_S_MAX. Statements about a queue's
-        messages begin with its storage id. No turn is needed by vital reads, by bodies, which have their own budgets,
-        and by reads that need more than a local quorum: those would fill the window when one node hangs."""
-        if profile != PLAIN or statement is statements.READ_MESSAGES:
-            return await call()
+        """Makes an admitted read. One of `statements.SEARCHES` waits for its queue's turn, up to READ_WAIT_S_MAX,
+        unless it needs more than a local quorum: such reads would fill the window when one node hangs."""
         began_s = self._now_s()
-        if statement in statements.VITAL:
+        if profile == PLAIN and statement in statements.VITAL:
             has_failed = True
             try:
                 answer, has_failed = await call(), False
                 return answer
             finally:
                 self._read_window.observe(statement, began_s, self._now_s(), has_failed=has_failed)
+        if profile != PLAIN or statement not in statements.SEARCHES:
+            return await call()
         if self._held_back >= WAITING_MAX:
             raise StoreUnavailable(f"Cassandra at {self._place} is behind: {WAITING_MAX} reads wait for their turn.")
-        turn = values[0] if values and isinstance(values[0], int) else statement
+        turn = values[0]
         weigh = partial(self._weigh, statements.count_partitions(statement, values))
         self._held_back += 1
         try:
@@ -192,8 +191,7 @@ class Session(ClusterConnection):
         finally:
             self._held_back -= 1
         try:
-            if statement not in statements.EVEN_IN_SILENCE:
-                self._breaker.check()
+            self._breaker.check()
             return await call()
         finally:
             self._read_budget.release(turn, weight)

@@ -125,20 +125,19 @@ async def test_a_pass_makes_way_when_a_node_is_gone() -> None:
 async def let_marks_end(town: Town, bench: Bench) -> None:
     town.clock.advance_ms(2 * PERIOD_MS)
     await town.beat()
-    await bench.engine.coherence.sweep.activity.read()
+    await run_for(town, bench, bench.engine.coherence.sweep.run_pass(), PASS_MS)
 
 
-async def test_a_full_pass_leaves_the_marked_queues_to_the_other_passes() -> None:
-    town, a, _ = await one_that_was_never_put()
-    sweep = a.engine.coherence.sweep
-    await sweep.activity.read()
+async def test_a_full_pass_does_not_read_the_queues_of_the_last_ordinary_one() -> None:
+    town, a, queue, read = await one_with_a_backlog()
+    await a.receive(queue)
 
     await run_for(town, a, run_loop(a.engine, "full sweep"), 2 * PASS_MS)
-    assert sweep.found == 0
+    assert read.count(read[0]) == 1
     await let_marks_end(town, a)
     await run_for(town, a, run_loop(a.engine, "full sweep"), 2 * PASS_MS)
 
-    assert sweep.found == 1
+    assert read.count(read[0]) > 1
 
 
 async def test_what_no_mark_tells_of_is_found_by_a_full_pass() -> None:

@@ -49,14 +49,15 @@ async def takes(monkeypatch):
 
 
 async def test_the_limit_doubles_with_each_quick_round_and_falls_to_one_with_slow_ones(takes):
-    assert await takes.start(100) == 2
-    assert [await takes.end_round() for _ in range(3)] == [4, 8, 16]
+    assert await takes.start(100) == 1
+    assert [await takes.end_round() for _ in range(4)] == [2, 4, 8, 16]
     assert [await takes.end_round(2 * SLOW_S) for _ in range(2)] == [1, 1]
     assert await takes.end_round() == 2
 
 
 async def test_a_failure_counts_as_slow(takes):
     await takes.start(10)
+    assert await takes.end_round() == 2
 
     takes.running.pop().set_exception(StoreUnavailable("behind"))
 
@@ -93,4 +94,29 @@ async def test_receives_without_a_turn_read_no_messages_from_the_store(monkeypat
     assert await a.bodies(queue) == []
     assert len(heads) == FIRST_LIMIT
     await b.engine.coherence.filler.fill(queue)
-    assert sorted(await asyncio.gather(*first)) == [[], ["one"]]
+    assert await asyncio.gather(*first) == [["one"]]
+
+
+async def test_the_slow_takes_of_one_queue_keep_no_other_queue_waiting(monkeypatch):
+    monkeypatch.setattr(take_limit, "WAIT_S_MAX", 0)
+    town, a, b, slow = await two_nodes()
+    other = await a.create("other")
+    a.engine.coherence.filler.start = lambda queue: None
+    for queue in (slow, other):
+        await a.send(queue, "one")
+        await town.cache.drop(shard_of(queue))
+    head, hanging = town.store.head, []
+
+    async def hang(queue, *arguments):
+        if queue.uid == slow.uid:
+            hanging.append(queue)
+            await asyncio.Future()
+        return await head(queue, *arguments)
+
+    monkeypatch.setattr(town.store, "head", hang)
+    receives = [asyncio.create_task(a.bodies(slow)) for _ in range(4)]
+    await yield_until(lambda: hanging)
+
+    assert await a.bodies(other) == ["one"]
+    await b.engine.coherence.filler.fill(slow)
+    await asyncio.gather(*receives)

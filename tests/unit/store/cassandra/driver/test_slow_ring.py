@@ -107,6 +107,17 @@ async def test_a_scan_of_all_partitions_goes_in_parts_and_leaves_room_for_receiv
     await nodes.answer_all(reads)
 
 
+@pytest.mark.parametrize(("statement", "values"), [(cql.FIND_QUEUE, ("account", "name")), (cql.READ_HOME, (1, 0))])
+async def test_what_a_send_or_a_heartbeat_reads_does_not_wait_for_a_full_window(monkeypatch, statement, values):
+    monkeypatch.setattr(session_module, "READ_WAIT_S_MAX", 0)
+    nodes = Holding()
+    session = session_of(nodes)
+    reads = await start_reads(session, range(READS.first))
+
+    assert await session.read(statement, values) == []
+    await nodes.answer_all(reads)
+
+
 async def test_reads_that_wait_for_every_replica_take_no_room():
     nodes = Holding()
     session = session_of(nodes)
