@@ -10,9 +10,9 @@ As behind a balancer, a retry goes to the next node, and a node that refuses the
 a body after its first counts as a duplicate.
 
 The exit code is 0 if the verdict is "proven", no message is undecided, open or duplicated, and Spark's counts agree
-with the clients'. --no-retry-dedup allows duplicates. With --remove, Spark must name exactly the removed messages as
-lost. Any other result exits with 1, and none with 2. The journals, logs and report stay in --folder, where --audit-only
-finds them again.
+with the clients'. The load ends early, and so fails, if no message is sent or received for 30 s. --no-retry-dedup
+allows duplicates. With --remove, Spark must name exactly the removed messages as lost. Any other result exits with 1,
+and none with 2. The journals, logs and report stay in --folder, where --audit-only finds them again.
 """
 
 from __future__ import annotations

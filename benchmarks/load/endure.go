@@ -6,6 +6,7 @@ import "time"
 type endurance struct {
 	*session
 	activeAt   int64 // when a message was last acknowledged or received
+	isOver     bool  // all clients leave together: the load must not go on with a few after a stall
 	percent    uint64
 	deliveries deliveries
 }
@@ -33,7 +34,8 @@ func (e *endurer) next(c *client, now int64) verdict {
 	switch {
 	case len(e.hand.handles) > 0:
 		e.hand.askToDelete(&e.load, c)
-	case now-e.activeAt > int64(e.drain):
+	case e.isOver || now-e.activeAt > int64(e.drain):
+		e.isOver = true
 		return leave
 	case now < e.pausedUntil:
 		c.wakeAt = e.pausedUntil

@@ -207,6 +207,11 @@ def track(run: Run) -> Iterator[Run]:
             _run.set(outer)
 
 
+def is_in_background() -> bool:
+    """Returns whether the current task is background work, for which no client waits."""
+    return _run.get() is not None
+
+
 def find_cause(error: Exception) -> str:
     """Returns STORE or CACHE if the error is theirs, and otherwise ""."""
     if isinstance(error, StoreUnavailable | OutcomeUnknown):

@@ -1,4 +1,4 @@
-"""Limits how many receives read a shard from the store at once, so that they leave room for the fill that ends this.
+"""Limits how many receives of a node read from the store at once, so that they leave room for the fill that ends this.
 
 A take from the store makes dozens of reads, often over the tombstones of a busy queue. If every waiting consumer began
 one when a cache is lost, the store would be too slow for all of them, and for the fill. So the limit starts low, and
@@ -8,7 +8,8 @@ follows the time that takes need, as TCP's window does:
     a take was slow, or failed              half as many may run
     none is under way                       the limit starts anew
 
-Each shard has its own limit, since its takes may be slow on a healthy store, when all its messages are hidden.
+The shards that wait for their fill share one limit, since a take can cost as much as a fill. A shard whose cache is out
+of reach has its own: that may last, and its takes are slow even on a healthy store if all its messages are hidden.
 """
 
 from __future__ import annotations

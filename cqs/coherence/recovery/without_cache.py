@@ -55,8 +55,9 @@ class WithoutCache(Mechanism):
 
     def __post_init__(self) -> None:
         super().__post_init__()
+        self._shared_limit = TakeLimit(self.clock)
         self._limits: WeakValueDictionary[int, TakeLimit] = WeakValueDictionary()
-        """By storage id, for as long as a take runs or waits."""
+        """The shards' own limits by storage id, for as long as a take runs or waits."""
 
     async def take(
         self,
@@ -79,7 +80,7 @@ class WithoutCache(Mechanism):
         # The store serves no FIFO queue, and a mark would stop it on the nodes that reach the cache, too.
         if not is_usable and (queue.settings.is_fifo or not await self.marks.try_publish(shard)):
             return FromStore([])
-        limit = self._limits.setdefault(queue.storage_id, TakeLimit(self.clock))
+        limit = self._shared_limit if is_usable else self._limits.setdefault(queue.storage_id, TakeLimit(self.clock))
         received = await limit.run(partial(self._take_from_store, queue, request, may_give_up), list[Received]())
         if received is None:
             return await retake(may_give_up=False)

@@ -57,10 +57,12 @@ from cqs.store.cassandra.driver.streams import SMALL_REQUEST_BYTES, has_room
 from cqs.store.cassandra.options import Options
 from cqs.store.cassandra.statements import Decision, Kind, Row, Statement, Write
 from cqs.store.group_commit import CLOSED
+from cqs.util.failures import is_in_background
 
 PREPARE_AT_ONCE = 8
 PAGE_ROWS = 1_000
-READ_WAIT_S_MAX = 5.0
+READ_WAIT_S_MAX, BACKGROUND_WAIT_S_MAX = 5.0, 30.0
+"""How long a read waits for its turn. A fill that gave up would begin again, and so add to the load."""
 RETRY_S_MIN = 0.1
 _UNANSWERED = (OperationTimedOut, WriteTimeout, ReadTimeout, NoHostAvailable, ConnectionException)
 
@@ -167,8 +169,8 @@ class Session(ClusterConnection):
     async def _read(
         self, statement: Statement, values: Sequence[object], profile: str, call: Callable[[], Awaitable[_Answer]]
     ) -> _Answer:
-        """Makes an admitted read. One of `statements.SEARCHES` waits for its queue's turn, up to READ_WAIT_S_MAX,
-        unless it needs more than a local quorum: such reads would fill the window when one node hangs."""
+        """Makes an admitted read. One of `statements.SEARCHES` waits for its queue's turn, unless it needs more than a
+        local quorum: such reads would fill the window when one node hangs."""
         began_s = self._now_s()
         if profile == PLAIN and statement in statements.VITAL:
             has_failed = True
@@ -183,9 +185,10 @@ class Session(ClusterConnection):
             raise StoreUnavailable(f"Cassandra at {self._place} is behind: {WAITING_MAX} reads wait for their turn.")
         turn = values[0]
         weigh = partial(self._weigh, statements.count_partitions(statement, values))
+        wait_s = BACKGROUND_WAIT_S_MAX if is_in_background() else READ_WAIT_S_MAX
         self._held_back += 1
         try:
-            weight = await self._read_budget.acquire(turn, weigh, began_s, READ_WAIT_S_MAX)
+            weight = await self._read_budget.acquire(turn, weigh, began_s, wait_s)
         except StoreBehind as error:  # That would tell the caller that its whole call had no effect.
             raise StoreUnavailable(f"Cassandra at {self._place} is behind: a read got no turn in time.") from error
         finally:

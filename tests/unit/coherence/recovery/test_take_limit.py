@@ -97,26 +97,28 @@ async def test_receives_without_a_turn_read_no_messages_from_the_store(monkeypat
     assert await asyncio.gather(*first) == [["one"]]
 
 
-async def test_the_slow_takes_of_one_queue_keep_no_other_queue_waiting(monkeypatch):
+@pytest.mark.parametrize(("is_cache_away", "bodies"), [(True, ["one"]), (False, [])], ids=["cache away", "filling"])
+async def test_the_slow_takes_of_one_queue_keep_another_waiting_only_for_its_fill(monkeypatch, is_cache_away, bodies):
     monkeypatch.setattr(take_limit, "WAIT_S_MAX", 0)
-    town, a, b, slow = await two_nodes()
+    town, a, _, slow = await two_nodes()
     other = await a.create("other")
     a.engine.coherence.filler.start = lambda queue: None
     for queue in (slow, other):
         await a.send(queue, "one")
-        await town.cache.drop(shard_of(queue))
-    head, hanging = town.store.head, []
+    for queue in (slow, other):
+        await (town.lose_cache(queue) if is_cache_away else town.cache.drop(shard_of(queue)))
+    head, is_asked, may_end = town.store.head, asyncio.Event(), asyncio.Event()
 
-    async def hang(queue, *arguments):
+    async def answer_late(queue, *arguments):
         if queue.uid == slow.uid:
-            hanging.append(queue)
-            await asyncio.Future()
+            is_asked.set()
+            await may_end.wait()
         return await head(queue, *arguments)
 
-    monkeypatch.setattr(town.store, "head", hang)
-    receives = [asyncio.create_task(a.bodies(slow)) for _ in range(4)]
-    await yield_until(lambda: hanging)
+    monkeypatch.setattr(town.store, "head", answer_late)
+    receiving = asyncio.create_task(a.bodies(slow))
+    await yield_until(is_asked.is_set)
 
-    assert await a.bodies(other) == ["one"]
-    await b.engine.coherence.filler.fill(slow)
-    await asyncio.gather(*receives)
+    assert await a.bodies(other) == bodies
+    may_end.set()
+    assert await receiving == ["one"]

@@ -14,6 +14,7 @@ from cqs.store.cassandra.driver.connect import PLAIN, REPLICAS, make_cluster
 from cqs.store.cassandra.driver.direct_write import Attempt
 from cqs.store.cassandra.driver.hedging import HEDGE_S, SAMPLES
 from cqs.store.cassandra.statements import Write
+from cqs.util.failures import Failures, Run, Work, track
 from tests.cassandra_driver import Nodes, session_of
 from tests.waiting import yield_until
 
@@ -116,6 +117,21 @@ async def test_what_a_send_or_a_heartbeat_reads_does_not_wait_for_a_full_window(
 
     assert await session.read(statement, values) == []
     await nodes.answer_all(reads)
+
+
+async def test_a_fill_waits_for_its_turn_longer_than_a_receive(monkeypatch):
+    monkeypatch.setattr(session_module, "READ_WAIT_S_MAX", 0)
+    nodes = Holding()
+    session = session_of(nodes)
+    reads = await start_reads(session, range(READS.first))
+    with track(Run(Failures(), Work("fill", ""))):
+        (of_fill,) = await start_reads(session, [1])
+
+    with pytest.raises(StoreUnavailable):
+        await session.read(cql.LEASE_MINUTES, (1, 0))
+    await nodes.answer_all([*reads, of_fill])
+
+    assert of_fill.result() == []
 
 
 async def test_reads_that_wait_for_every_replica_take_no_room():
