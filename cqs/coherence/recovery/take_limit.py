@@ -8,8 +8,8 @@ follows the time that takes need, as TCP's window does:
     a take was slow, or failed              half as many may run
     none is under way                       the limit starts anew
 
-The shards that wait for their fill share one limit, since a take can cost as much as a fill. A shard whose cache is out
-of reach has its own: that may last, and its takes are slow even on a healthy store if all its messages are hidden.
+All queues share the limit, so the slow takes of one delay the others. With a limit for each, a few queues would keep a
+slow store too slow for the heartbeats, without which the node can't return to its cache.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from typing import TypeVar
 from cqs.clock import Clock
 from cqs.errors import CqsError
 
-FIRST_LIMIT = 1
+FIRST_LIMIT = 2
 SLOW_S = 1.0
 WAIT_S_MAX = 1.0
 _T = TypeVar("_T")

@@ -14,7 +14,6 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import partial
-from weakref import WeakValueDictionary
 
 import msgspec
 
@@ -55,9 +54,7 @@ class WithoutCache(Mechanism):
 
     def __post_init__(self) -> None:
         super().__post_init__()
-        self._shared_limit = TakeLimit(self.clock)
-        self._limits: WeakValueDictionary[int, TakeLimit] = WeakValueDictionary()
-        """The shards' own limits by storage id, for as long as a take runs or waits."""
+        self._limit = TakeLimit(self.clock)
 
     async def take(
         self,
@@ -80,8 +77,7 @@ class WithoutCache(Mechanism):
         # The store serves no FIFO queue, and a mark would stop it on the nodes that reach the cache, too.
         if not is_usable and (queue.settings.is_fifo or not await self.marks.try_publish(shard)):
             return FromStore([])
-        limit = self._shared_limit if is_usable else self._limits.setdefault(queue.storage_id, TakeLimit(self.clock))
-        received = await limit.run(partial(self._take_from_store, queue, request, may_give_up), list[Received]())
+        received = await self._limit.run(partial(self._take_from_store, queue, request, may_give_up), list[Received]())
         if received is None:
             return await retake(may_give_up=False)
         received = await self.repeats.filter_needed(queue, received, [one.message for one in received if one.message])

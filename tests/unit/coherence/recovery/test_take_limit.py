@@ -49,15 +49,14 @@ async def takes(monkeypatch):
 
 
 async def test_the_limit_doubles_with_each_quick_round_and_falls_to_one_with_slow_ones(takes):
-    assert await takes.start(100) == 1
-    assert [await takes.end_round() for _ in range(4)] == [2, 4, 8, 16]
+    assert await takes.start(100) == 2
+    assert [await takes.end_round() for _ in range(3)] == [4, 8, 16]
     assert [await takes.end_round(2 * SLOW_S) for _ in range(2)] == [1, 1]
     assert await takes.end_round() == 2
 
 
 async def test_a_failure_counts_as_slow(takes):
     await takes.start(10)
-    assert await takes.end_round() == 2
 
     takes.running.pop().set_exception(StoreUnavailable("behind"))
 
@@ -94,31 +93,4 @@ async def test_receives_without_a_turn_read_no_messages_from_the_store(monkeypat
     assert await a.bodies(queue) == []
     assert len(heads) == FIRST_LIMIT
     await b.engine.coherence.filler.fill(queue)
-    assert await asyncio.gather(*first) == [["one"]]
-
-
-@pytest.mark.parametrize(("is_cache_away", "bodies"), [(True, ["one"]), (False, [])], ids=["cache away", "filling"])
-async def test_the_slow_takes_of_one_queue_keep_another_waiting_only_for_its_fill(monkeypatch, is_cache_away, bodies):
-    monkeypatch.setattr(take_limit, "WAIT_S_MAX", 0)
-    town, a, _, slow = await two_nodes()
-    other = await a.create("other")
-    a.engine.coherence.filler.start = lambda queue: None
-    for queue in (slow, other):
-        await a.send(queue, "one")
-    for queue in (slow, other):
-        await (town.lose_cache(queue) if is_cache_away else town.cache.drop(shard_of(queue)))
-    head, is_asked, may_end = town.store.head, asyncio.Event(), asyncio.Event()
-
-    async def answer_late(queue, *arguments):
-        if queue.uid == slow.uid:
-            is_asked.set()
-            await may_end.wait()
-        return await head(queue, *arguments)
-
-    monkeypatch.setattr(town.store, "head", answer_late)
-    receiving = asyncio.create_task(a.bodies(slow))
-    await yield_until(is_asked.is_set)
-
-    assert await a.bodies(other) == bodies
-    may_end.set()
-    assert await receiving == ["one"]
+    assert sorted(await asyncio.gather(*first)) == [[], ["one"]]
