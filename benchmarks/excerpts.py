@@ -1,4 +1,4 @@
-"""The parts of other pages that are computed from the stored results: the README's comparison and a cluster's size."""
+"""The parts of other pages that are computed from the stored results: the README's figures and a cluster's size."""
 
 from __future__ import annotations
 
@@ -23,6 +23,23 @@ _LOADS = {
 }
 _MESSAGES_PER_S, _REPLICAS, _BUSY = 10_000, 3, 0.7
 """What the cluster's guide assumes."""
+
+
+def render_endurance(folder: Path) -> str:
+    """Returns two sentences about the long runs with kills."""
+    long, ring = (table.load(name, folder).rows[0] for name in results.ENDURED)
+
+    def word(run: table.Row) -> str:
+        return f'{run["lost"]:,} were lost, {run["duplicates"]:,} were duplicated, and Spark said "{run["verdict"]}"'
+
+    kills = int(long["node kills"]) + int(long["Redis kills"])
+    return (
+        f"In the [endurance run](docs/design/benchmarks.md#endurance), clients sent {long['acknowledged']:,} messages\n"
+        f"through {kills} kills of API nodes and Redis, and retried as the SDKs do\n"
+        f"([`retry_dedup` {long['retry_dedup']}](docs/design/guarantees.md#retries)): **{word(long)}**.\n"
+        f"That ring had {long['Cassandra nodes']} Cassandra node; of {ring['acknowledged']:,} messages on\n"
+        f"{ring['Cassandra nodes']} nodes, each of which was killed too, {word(ring)}."
+    )
 
 
 def render_comparison(folder: Path) -> str:
@@ -56,15 +73,18 @@ def render_sizes(folder: Path) -> str:
     return f"{format_rows(rows)}\n\n{cite([table.locate('cluster-cost', folder)])}"
 
 
-PAGES: dict[Path, Callable[[Path], str]] = {
-    downloads.ROOT / "README.md": render_comparison,
-    downloads.ROOT / "docs/guides/cluster.md": render_sizes,
+PAGES: dict[Path, list[Callable[[Path], str]]] = {
+    downloads.ROOT / "README.md": [render_endurance, render_comparison],
+    downloads.ROOT / "docs/guides/cluster.md": [render_sizes],
 }
+"""The generated parts of each page, in their order."""
 
 
 def render(page: Path, folder: Path = results.FOLDER) -> str:
-    """Returns one of PAGES with its part computed anew. Raises ValueError if it lacks the markers."""
-    before, _, rest = page.read_text().partition(BEGIN)
-    if END not in rest:
-        raise ValueError(f"{page} needs the lines {BEGIN} and {END}")
-    return f"{before}{BEGIN}\n\n{PAGES[page](folder)}\n\n{rest[rest.index(END) :]}"
+    """Returns one of PAGES with its parts computed anew. Raises ValueError if it lacks their markers."""
+    text, *rests = page.read_text().split(BEGIN)
+    if len(rests) != len(PAGES[page]) or not all(END in rest for rest in rests):
+        raise ValueError(f"{page} needs the lines {BEGIN} and {END} around each of its {len(PAGES[page])} parts")
+    for render_part, rest in zip(PAGES[page], rests, strict=True):
+        text += f"{BEGIN}\n\n{render_part(folder)}\n\n{rest[rest.index(END) :]}"
+    return text

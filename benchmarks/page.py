@@ -64,16 +64,18 @@ programs.
 
 {claims}
 
-The run `endurance` sends 64 bytes in batches of ten, and its figures above are the clients' count. On a
-{endured[Cassandra nodes]}-node Cassandra ring, it killed API nodes {endured[node kills]} times, Redis \
-{endured[Redis kills]} times and Cassandra {endured[Cassandra kills]} times. Spark audited {endured[events]:,} events
-in {endured[audit s]:,} s, with the verdict "{endured[verdict]}":
-
-> {endured[answer]}
-
 This is the CQS paper's table with one Cassandra node, and the paper's figures in brackets.
 
 {cqs_table}
+
+## Endurance
+
+Clients send, receive and delete 64 bytes in batches of ten, as fast as they can, while the servers are
+[killed](testing.md#the-audit) in turn. Three Cassandra nodes on two cores would need hours for the paper's six million,
+so they get fewer. Losses and duplicates are the clients' count. Spark also counts a duplicate if a kill has cut off the
+answer to a receive.
+
+{endurance}
 
 ## The journal
 
@@ -85,7 +87,7 @@ A full journal adds this to a server on SQLite.
 
 ```sh
 make bench                              # one server against ElasticMQ
-make bench-page                         # this page, except `endurance`
+make bench-page                         # this page, except "Endurance"
 make bench-page BENCH="--only paper"    # one run
 make bench-spark                        # the cost of the journal and of an audit
 ```
@@ -127,7 +129,7 @@ def render(files: Sequence[Path] = (), against: str = DEFAULT_AGAINST, folder: P
         replicated=show("replicated", "server", "messages/s", "range", "pair ÷ this", "CQS µs", "store µs"),
         cluster_cost=show("cluster-cost", "load", "messages/s", "node µs", "Redis µs", "Cassandra µs"),
         claims=papers_section.render_claims(folder),
-        endured=table.load("endurance", folder).rows[0],
+        endurance=papers_section.render_endurance(folder),
         cqs_table=papers_section.render_cqs_table(folder),
         journal=papers_section.render_journal(folder),
     )

@@ -7,13 +7,28 @@ from collections.abc import Callable
 from pathlib import Path
 from statistics import geometric_mean
 
-from benchmarks import table
+from benchmarks import results, table
 from benchmarks.markdown import cite, format_rows
 from benchmarks.table import Row
 from spark_jobs.workload import CQS_PAPER
 
 _ACTIONS = ("send", "receive", "delete")
 _ONE_NODE: Row = {"Cassandra nodes": 1}
+_ENDURANCE = {
+    "Cassandra nodes": "Cassandra nodes",
+    "acknowledged": "messages",
+    "messages/s": "messages a second",
+    "node kills": "kills of API nodes",
+    "Redis kills": "kills of Redis",
+    "Cassandra kills": "kills of Cassandra",
+    "failed calls": "calls that failed three times",
+    "lost": "lost",
+    "duplicates": "duplicates",
+    "verdict": "Spark's verdict",
+    "duplicates, audit": "duplicates by Spark's count",
+    "audit s": "seconds for the audit",
+}
+"""The titles of the figures that the page shows."""
 
 
 def _word_peak(rows: list[Row]) -> str:
@@ -56,8 +71,8 @@ def _word_ramp(rows: list[Row]) -> str:
 
 
 def _word_deliveries(rows: list[Row]) -> str:
-    (row,) = _select(rows, {"server": "cqs", "delivery": "raw"})
-    return f"{round(int(row['deliveries/min']), -4):,} raw ones on one server, with a disk"
+    rates = {row["server"]: round(int(row["deliveries/min"]), -4) for row in _select(rows, {"delivery": "raw"})}
+    return f"{rates['cqs']:,} raw ones on one server and {rates['cqs-redis-cassandra']:,} on a cluster, with a disk"
 
 
 def _word_pushes(rows: list[Row]) -> str:
@@ -103,6 +118,17 @@ def render_cqs_table(folder: Path) -> str:
     shown = ("goal a queue", "sent/s", "empty %", "avg ms", "median ms", "p95 ms", "max ms")
     rows = [{title: row[title] for title in shown} for row in _select(table.load("paper", folder).rows, _ONE_NODE)]
     return f"{format_rows(rows)}\n\n{cite([table.locate('paper', folder)])}"
+
+
+def render_endurance(folder: Path) -> str:
+    """Returns the table of the long runs with kills, which has a column for each."""
+    runs = {name: table.load(name, folder).rows[0] for name in results.ENDURED}
+    for run in runs.values():
+        run["messages/s"] = round(int(run["acknowledged"]) // int(run["load s"]), -1)
+    rows: list[Row] = [
+        {"": title, **{f"`{name}`": run[key] for name, run in runs.items()}} for key, title in _ENDURANCE.items()
+    ]
+    return f"{format_rows(rows)}\n\n{cite(table.locate(name, folder) for name in runs)}"
 
 
 def render_journal(folder: Path) -> str:

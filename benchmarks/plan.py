@@ -1,7 +1,7 @@
 """Named runs: `python -m benchmarks.plan [--only NAME …]`. By default, those that docs/design/benchmarks.md shows.
 
 A run that fails leaves its stored results as they were, and the next one starts. At the end, every page with figures is
-written anew. `benchmarks.endurance` takes hours, and is run separately.
+written anew. `endurance` and `endurance-ring` take over an hour together, and run only when they are named.
 
 Each run is one command with one file of raw results. `all` has all servers take turns. The other runs of servers are
 separate because not every server supports everything (moto would take hours, goaws has no FIFO), and because
@@ -39,9 +39,14 @@ PLAN: dict[str, tuple[str, ...]] = {
         *("--workers", "16", "--rate", "128", "--zones", "7680", "--seconds", "20"),
     ),
     "shards-ramp": ("benchmarks.shards.ramp",),
-    "topics": ("benchmarks.topics", "--servers", "cqs", "--rounds", "0"),
+    "topics": ("benchmarks.topics", "--servers", "cqs,cqs-redis-cassandra", "--rounds", "0"),
     "zero-hop": ("benchmarks.zero_hop", "--threads", "1"),
     "journal-sqlite": ("benchmarks.journal", "--starts", "2", "--rounds", "20"),
+    "endurance": ("benchmarks.endurance", "--cassandra-nodes", "1"),
+    "endurance-ring": (
+        *("benchmarks.endurance", "--messages", "500000", "--kills", "4"),
+        *("--folder", "build/endurance-ring"),
+    ),
     "tens": ("benchmarks", "--only", "mixed-64x10", "mixed-16x10", "--window", "1.5", "--repetitions", "10"),
     "matrix": (
         *("benchmarks", "--only", "mixed-16x1", "mixed-16x1-after-100000", "mixed-16x10-after-100000"),
@@ -66,7 +71,7 @@ PLAN: dict[str, tuple[str, ...]] = {
     "memory-million": ("benchmarks.memory", "--messages", "1000000", "--servers", "cqs", "--repetitions", "1"),
 }
 """Module and arguments by file name."""
-ON_PAGE = tuple(name for name in PLAN if name in results.PUBLISHED)
+ON_PAGE = tuple(name for name in PLAN if name in results.PUBLISHED and name not in results.ENDURED)
 TRIALS = {
     "core": ("--repetitions", "1", "--window", "0.5", "--jvm-warm", "3"),
     "replicated": ("--rounds", "1", "--seconds", "1"),

@@ -18,9 +18,8 @@ ROOT = Path(__file__).parents[1]
 def list_stale_benchmarks(root: Path, version: str) -> list[str]:
     """Returns a line for each published results file that is not of this version and this history."""
     paths = (Path("benchmarks/results", f"{name}.json") for name in results.PUBLISHED)
-    return [
-        f"{path} {fault}: run {_name_command(path.stem)}" for path in paths if (fault := _judge(root, path, version))
-    ]
+    faults = {path: fault for path in paths if (fault := _judge(root, path, version))}
+    return [f'{path} {fault}: run `make bench-page BENCH="--only {path.stem}"`' for path, fault in faults.items()]
 
 
 def _judge(root: Path, path: Path, version: str) -> str:
@@ -39,12 +38,6 @@ def _judge(root: Path, path: Path, version: str) -> str:
     if subprocess.run(asked, cwd=root, capture_output=True, check=False).returncode:
         return f"is of the commit {commit}, which is not an ancestor of HEAD"
     return ""
-
-
-def _name_command(name: str) -> str:
-    if name == "endurance":
-        return "`python -m benchmarks.endurance`, and then `python -m benchmarks.report`"
-    return f'`make bench-page BENCH="--only {name}"`'
 
 
 if __name__ == "__main__":

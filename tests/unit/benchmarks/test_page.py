@@ -66,7 +66,8 @@ def test_a_claim_without_results_says_so(tmp_path):
 
 
 def test_the_plan_measures_and_can_try_all_that_is_published_but_the_endurance():
-    assert set(plan.ON_PAGE) == plan.TRIALS.keys() == set(results.PUBLISHED) - {"endurance"}
+    assert set(plan.ON_PAGE) == plan.TRIALS.keys() == set(results.PUBLISHED) - set(results.ENDURED)
+    assert plan.PLAN.keys() >= set(results.ENDURED)
 
 
 def test_the_load_of_the_quick_paper_is_more_than_its_workers_can_do():
