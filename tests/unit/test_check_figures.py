@@ -64,7 +64,7 @@ def test_each_kind_of_stale_figure_is_named_with_the_command_that_renews_it(root
     assert "names no commit" in paper
     assert "not committed" in scaling
     assert "is missing" in topics
-    assert "9b8266d4, which is not an ancestor of HEAD" in endurance
+    assert '9b8266d4, which is not an ancestor of HEAD: run `make bench-page BENCH="--only endurance"`' in endurance
 
 
 def test_a_new_version_makes_every_figure_stale(root):

@@ -261,8 +261,8 @@ class Fallback(Mechanism):
         return self._keep_ours(queue, held, [None if lease is None else lease.receive_number for lease in leases])
 
     def _filter_timely(self, queue: Queue, held: Held) -> Held:
-        """Leaves out the messages whose timeout a slow store has nearly used up: the next receive would get them
-        too."""
+        """Leaves out the messages that this take has held for LATE_MS and for half of their visibility timeout. The
+        next receive might get them before their consumer is done."""
         now_ms = self.clock.now_ms()
         late = [one for one in held if now_ms - one.received_ms >= max(LATE_MS, one.hidden_until_ms - now_ms)]
         self.leases.discard(shard_of(queue), [one.address for one in late])

@@ -8,7 +8,7 @@ follows the time that takes need, as TCP's window does:
     a take was slow, or failed              half as many may run
     none is under way                       the limit starts anew
 
-All queues share the limit, so the slow takes of one delay the others. With a limit for each, a few queues would keep a
+All queues share the limit, so the slow takes of one delay the others. With a limit for each, a few queues could keep a
 slow store too slow for the heartbeats, without which the node can't return to its cache.
 """
 
