@@ -60,6 +60,8 @@ class Membership:
         """The live nodes by name, including this one."""
         self.store_problem = ""
         """Why the last heartbeat failed; "" = it did not."""
+        self.remote_problem = ""
+        """Why the last read from all data centres failed; "" = it did not. Only the leader makes these reads."""
         self.is_cut_off = False
         """Whether heartbeats have failed for a while, and no part of the store answers."""
         self.clocks = ClockSkew()

@@ -4,8 +4,8 @@
     shedding   503 too, but calls are served    a Redis that is unreachable from here, but not from the other nodes
     degraded   /ready answers 200, `degraded`   a full disk, a Redis that is unreachable, unhealthy or persistent,
                and the reasons (`troubles`)     clock skew, lost heartbeats, a journal that can't be written, a
-                                                Cassandra node that refuses the password or a statement, expired
-                                                messages that are held, background work that keeps failing
+                                                Cassandra node that refuses the password or a statement, a lost data
+                                                centre, expired messages that are held, failing background work
 
 Each degradation is logged once when it begins and once when it ends, even if numbers in its text change meanwhile.
 """
@@ -131,6 +131,8 @@ class Readiness:
             if self._membership.is_cut_off:
                 text = self.fatal = f"{Refusal.NO_STORE} {problem}"
             found.append(Degradation("store", text, "store"))
+        elif problem := self._membership.remote_problem:
+            found.append(Degradation("data centres", f"Not every data centre answers. {problem}", "store"))
         if is_fatal:
             self.fatal = trouble
         if trouble:

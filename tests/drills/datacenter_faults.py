@@ -11,6 +11,7 @@ from tests.drills.datacenters import NAMES, Datacenter, TwoDatacenters, Watch
 from tests.drills.faulting import Nemesis, Scale, fault
 from tests.drills.history import POPS, History
 from tests.drills.load import Run
+from tests.drills.node_reports import list_troubles
 from tests.drills.place import Place
 
 LOOK_S = 0.5
@@ -22,6 +23,8 @@ SILENT_S_MAX = 90.0
 """The time limit for dc2 to deliver all it has of what dc1 acknowledged: the sweep may have to see a message twice."""
 HINTS_S_MAX = 120.0
 """Cassandra flushes hints to files, and looks for files to deliver and to finish, every 10 s each: three rounds."""
+REPORT_S_MAX = 60.0
+"""The time limit for a node to report that the other data centre is lost, or back."""
 TAIL = "in dc1 alone meanwhile"
 ALONE = "deleted in dc1 alone"
 """The most messages that may reappear: those that wait when dc2's Cassandra node dies, and those whose send dc1 has
@@ -68,12 +71,14 @@ def datacenter_gone(*, is_behind: bool = False, is_each: bool = False) -> Nemesi
                 await run.probe(place.ports(), sorted(run.urls.keys() - POPS))
                 run.history.told[TAIL] = await _silent(run)
                 await watch.mark()
+            await _wait_for_report(far.api, is_lost=True)
             await near.start_cassandra()
             async with place.watch(near.name) as watch:
                 await _is_told(watch, far)
                 await near.start_servers()
                 place.turn_to(near.name)
                 await _homes_are(watch, near.name, len(run.urls))
+            await _wait_for_report(far.api, is_lost=False)
 
     return nemesis
 
@@ -94,6 +99,13 @@ async def _homes_are(watch: Watch, name: str, count: int) -> None:
     """Waits until that many queues have their home there. Raises TimeoutError."""
     async with asyncio.timeout(HOMES_S_MAX):
         while (await watch.homes())[name] < count:  # noqa: ASYNC110
+            await asyncio.sleep(LOOK_S)
+
+
+async def _wait_for_report(api: ApiNode, *, is_lost: bool) -> None:
+    """Waits until the node says that a data centre is lost, or no longer does. Raises TimeoutError."""
+    async with asyncio.timeout(REPORT_S_MAX):
+        while ("Not every data centre" in "".join(await asyncio.to_thread(list_troubles, api))) != is_lost:  # noqa: ASYNC110
             await asyncio.sleep(LOOK_S)
 
 

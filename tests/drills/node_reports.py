@@ -44,6 +44,12 @@ def list_stalled(node: ApiNode) -> set[str]:
     return set(_STALLED.findall(_scrape(node)))
 
 
+def list_troubles(node: ApiNode) -> list[str]:
+    """What /ready lists. The node must be ready."""
+    with urlopen(f"{node.endpoint}/ready", timeout=60) as answer:
+        return list(json.load(answer).get("troubles", ()))
+
+
 def _scrape(node: ApiNode) -> str:
     with urlopen(f"{node.endpoint}/metrics", timeout=60) as answer:
         return answer.read().decode()

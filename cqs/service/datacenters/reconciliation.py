@@ -69,6 +69,8 @@ def build_loop(engine: Engine) -> Loop:
             return DONE
         if engine.cluster.leadership.is_held:
             await step(engine, store)
+        else:
+            engine.cluster.membership.remote_problem = ""
         return None
 
     effect = "Changes that several data centres made to a queue are not merged."
@@ -78,13 +80,15 @@ def build_loop(engine: Engine) -> Loop:
 async def step(engine: Engine, store: GlobalStore) -> None:
     """Runs one round: merges the definitions of changed queues, and then moves their orphaned messages. Raises
     StoreUnavailable while a data centre is unreachable."""
-    began_ms = engine.clock.now_ms()
+    began_ms, membership = engine.clock.now_ms(), engine.cluster.membership
     try:
         log = await _read_log(store)
-    except StoreUnavailable:
-        if not engine.cluster.membership.store_problem:
+    except StoreUnavailable as error:
+        if not membership.store_problem:
+            membership.remote_problem = str(error)
             engine.coherence.faults.note(PARTITION, "", began_ms)
         raise
+    membership.remote_problem = ""
     names = [_Name(engine, store, changes) for changes in log.values()]
     names = await _run_each([one for one in names if not one.is_changing], _Name.merge)
     if names:

@@ -215,3 +215,21 @@ async def test_work_that_failed_for_a_problem_is_no_new_trouble_after_it_unless_
     place.health = Health()
     assert [event for event, _ in await place.check()] == ["trouble_over"]
     assert await fail() == ("Nothing is swept. Background work keeps failing (sweep): No.",)
+
+
+async def test_a_lost_data_centre_is_named_and_not_only_the_work_that_it_stops(place: Place) -> None:
+    failures = place.surroundings.failures
+    failures.now_s = place.clock.monotonic_s
+    logs = []
+    for problem in ("The read timed out.", *["No replica is alive."] * 5):
+        place.membership.remote_problem = problem
+        failures.record(Work("reconciliation", "Nothing is merged."), "", problem, STORE)
+        logs += await place.check()
+
+    assert logs == [("trouble", "Not every data centre answers. The read timed out.")]
+    assert place.surroundings.troubles == ("Not every data centre answers. No replica is alive. Nothing is merged.",)
+    assert place.surroundings.explain_refusal() == ""
+
+    place.membership.remote_problem = ""
+    assert [event for event, _ in await place.check()] == ["trouble_over"]
+    assert place.surroundings.troubles == ()
