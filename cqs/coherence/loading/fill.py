@@ -260,7 +260,6 @@ class Filler(Mechanism):
             now_ms = self.clock.now_ms()
             async for page in self.scans.scan_in_flight(load.queue, now_ms):
                 entries = [to_entry(load.queue, stored, now_ms) for stored in page]
-                await self.cluster.wait_for_server_list()
                 await self.cache.fill(shard_of(load.queue), load.token, entries, is_last=False)
         has_rate = pool.tenant_rate or any(limits.rate for limits in pool.tenants.values())
         if has_rate and (left_s := self._rates_due_s - self.clock.monotonic_s()) > 0:
