@@ -61,7 +61,7 @@ class Membership:
         self.store_problem = ""
         """Why the last heartbeat failed; "" = it did not."""
         self.remote_problem = ""
-        """Why the last read from all data centres failed; "" = it did not. Only the leader makes these reads."""
+        """Why the last reconciliation could not read from all data centres; "" = it could, or another node leads."""
         self.is_cut_off = False
         """Whether heartbeats have failed for a while, and no part of the store answers."""
         self.clocks = ClockSkew()
