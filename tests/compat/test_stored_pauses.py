@@ -10,7 +10,7 @@ from tests.compat.server import HERE, Server, export
 END_MS = 1_893_456_000_000
 
 
-@pytest.mark.parametrize("name", ["1", "4d96ef32"])
+@pytest.mark.parametrize("name", ["1", "4d96ef32", "25d5db66"])
 def test_stored_pauses_keep_their_ends(name):
     endless, timed = map(decode_queue, (HERE / f"pauses/{name}.jsonl").read_text().splitlines())
 

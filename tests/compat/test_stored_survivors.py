@@ -14,7 +14,7 @@ from cqs.store.cassandra.survivors import read_survivors, save_survivors
 from tests.compat.server import HERE
 
 
-@pytest.mark.parametrize("name", ["format-1", "4d96ef32"])
+@pytest.mark.parametrize("name", ["format-1", "4d96ef32", "25d5db66"])
 async def test_a_stored_list_keeps_its_keys_and_its_meaning(name):
     sample = json.loads((HERE / "survivors" / f"{name}.json").read_text())
     cell, mark = sample["nodes"], sample["low_water_marks"]

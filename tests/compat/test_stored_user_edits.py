@@ -8,7 +8,7 @@ from tests.compat.server import HERE
 from tests.unit.store.cassandra.test_user_edits import NEW, Side, Table
 
 
-@pytest.mark.parametrize("name", ["parted", "4d96ef32"])
+@pytest.mark.parametrize("name", ["parted", "4d96ef32", "25d5db66"])
 async def test_the_stored_edits_are_applied(name):
     table = Table()
     for kind, key, *cells in map(json.loads, (HERE / f"user_edits/{name}.jsonl").read_text().splitlines()):

@@ -14,7 +14,9 @@ from tests.compat.test_interface import read_list
 from tests.compat.test_stored_data import restrict
 from tests.compat.upload_sample import copy_uploads, run_stream
 
-pytestmark = pytest.mark.parametrize("release", ["7e5a629c", pytest.param("4d96ef32", marks=pytest.mark.extended)])
+pytestmark = pytest.mark.parametrize(
+    "release", ["7e5a629c", *(pytest.param(name, marks=pytest.mark.extended) for name in ("4d96ef32", "25d5db66"))]
+)
 FIRST_HOUR_MS = 1_789_999_200_000  # 2026-09-21, 14:00
 
 

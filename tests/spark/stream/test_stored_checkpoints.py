@@ -6,17 +6,10 @@ from tests.compat.stream_sample import DELAY_MS, copy_stream
 from tests.compat.test_stored_data import restrict
 from tests.spark.streams import run
 
+LATER = ("version-2", "e94bc4af", "824d1d6e", "version-3", "version-4", "4d96ef32", "version-5", "25d5db66")
 
-@pytest.mark.parametrize(
-    "release",
-    [
-        "f086ad4",
-        *(
-            pytest.param(name, marks=pytest.mark.extended)
-            for name in ("version-2", "e94bc4af", "824d1d6e", "version-3", "version-4", "4d96ef32", "version-5")
-        ),
-    ],
-)
+
+@pytest.mark.parametrize("release", ["f086ad4", *(pytest.param(name, marks=pytest.mark.extended) for name in LATER)])
 def test_stream_continues_from_a_released_checkpoint(release, spark, tmp_path):
     expected = copy_stream(release, tmp_path)
     for read in (tmp_path / "journal").glob("node-[ab].*"):

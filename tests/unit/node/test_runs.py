@@ -172,7 +172,7 @@ async def test_the_first_format_opens(servers):
     ]
 
 
-@pytest.mark.parametrize("release", ["7e5a629c", "4d96ef32"])
+@pytest.mark.parametrize("release", ["7e5a629c", "4d96ef32", "25d5db66"])
 async def test_the_released_records_of_two_data_centres_open(servers, release):
     for name, text in json.loads((UPLOADS / release / "runs.json").read_text()).items():
         await servers.store.replace_checkpoint(name, "", text)
