@@ -237,10 +237,12 @@ class Ring(Started):
             time.sleep(0.2)
 
     def _known_to(self, node: Node) -> int:
-        """How many nodes it knows, with itself; 0 if it does not answer in time, or has no superuser yet."""
+        """How many nodes a driver learns of from it, with itself; 0 if it does not answer in time, or has no superuser
+        yet. A peer's row is written column by column, and drivers skip it until it is complete."""
         failures = NoHostAvailable, OperationTimedOut, ReadTimeout, Unavailable
         with self._build_client(node) as cluster, contextlib.suppress(*failures):
-            return 1 + len(list(cluster.connect().execute("SELECT peer FROM system.peers")))
+            cluster.connect()
+            return len(cluster.metadata.all_hosts())
         return 0
 
     def _build_client(self, node: Node) -> Cluster:
