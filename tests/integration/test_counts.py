@@ -88,7 +88,7 @@ async def measure(count, ring):
 
 
 async def test_a_message_of_a_hot_queue_and_a_heartbeat_cost_no_more_in_a_larger_cluster(cassandra_ring, monkeypatch):
-    monkeypatch.setattr(server._Server, "loops", lambda _: [])
+    monkeypatch.setattr(server._Server, "build_loops", lambda _: [])
     monkeypatch.setattr(RedisServer, "_monitor", do_nothing)
     monkeypatch.setattr(Subscriber, "_check", do_nothing)
 

@@ -76,10 +76,11 @@ def test_a_fill_that_a_guardrail_refuses_is_reported_until_the_guardrail_is_lift
             ring.nodes[0].run_nodetool(*guardrail, "5", "5")
             with redis.Redis.from_url(cache.url) as client:
                 client.flushall()
-            wait_until(lambda: "keeps failing (fill)" in read_troubles(server))
+            effect = "Some queues are not loaded into the cache, and may deliver nothing."
+            wait_until(lambda: effect in read_troubles(server), explain=lambda: read_troubles(server))
             refusal = "127.0.0.1: it refuses SELECT on the table messages: Guardrail partition_keys_in_select violated"
             assert refusal in read_troubles(server)
-            wait_until(lambda: 'cqs_trouble{reason="Background work keeps failing (fill)' in server.get("/metrics")[1])
+            wait_until(lambda: f'cqs_trouble{{reason="Cassandra at {refusal}' in server.get("/metrics")[1])
 
             ring.nodes[0].run_nodetool(*guardrail, "20", "20")
             wait_until(lambda: not read_troubles(server))
