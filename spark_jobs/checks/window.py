@@ -86,6 +86,8 @@ class Window:
 
     def describe(self, totals: Totals) -> str:
         """Says what became of its messages, in a sentence."""
+        if not totals.acknowledged:
+            return f"{self}: 0 messages sent; those sent after that need a later audit"
         ended = totals.deleted + totals.ended_otherwise
         waiting = totals.acknowledged - ended - (totals.of(Kind.LOST) - totals.lost_older)
         return f"{self}: {counted(totals.acknowledged, 'message')} sent, {ended} ended, {waiting} not settled yet"

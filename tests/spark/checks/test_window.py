@@ -245,6 +245,12 @@ def test_what_waits_is_told_beside_what_was_lost_of_earlier_sends() -> None:
     assert Window(0, 1_000, 2_000).describe(lost).endswith(": 10 messages sent, 7 ended, 2 not settled yet")
 
 
+def test_an_empty_window_says_that_later_messages_are_not_judged() -> None:
+    text = Window(0, 1_000, 2_000).describe(Totals())
+
+    assert text.endswith("until 1970-01-01T00:00:01Z: 0 messages sent; those sent after that need a later audit")
+
+
 SENT, DELETED, DELETED_LATER = 20, 11, 3
 
 
