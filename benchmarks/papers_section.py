@@ -16,6 +16,7 @@ _ACTIONS = ("send", "receive", "delete")
 _ONE_NODE: Row = {"Cassandra nodes": 1}
 _ENDURANCE = {
     "Cassandra nodes": "Cassandra nodes",
+    "retry_dedup": "`retry_dedup`",
     "acknowledged": "messages",
     "messages/s": "messages a second",
     "node kills": "kills of API nodes",
