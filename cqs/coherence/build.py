@@ -182,7 +182,7 @@ class Coherence:
         self.transfer = Transfer(
             shared, intents, missing, activity, sync, entries, epochs, expiry, filler, updates, idle
         )
-        self.dead_letters = DeadLetters(shared, entries, expiry, self.transfer, read_pool_sequence)
+        self.dead_letters = DeadLetters(shared, entries, expiry, self.transfer, repeats, read_pool_sequence)
 
     def build_loops(self) -> list[Loop]:
         """Returns the background work that every engine runs."""

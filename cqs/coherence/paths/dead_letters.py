@@ -17,6 +17,7 @@ from cqs.cache.interface import Entry, Received
 from cqs.coherence.entries import Entries
 from cqs.coherence.expiry import Expiry
 from cqs.coherence.paths.transfer import Transfer
+from cqs.coherence.repeated_sends import RepeatedSends
 from cqs.coherence.shared import Mechanism
 from cqs.dead_letter_reason import Failure
 from cqs.message import Attribute, Message
@@ -33,16 +34,20 @@ class DeadLetters(Mechanism):
     entries: Entries
     expiry: Expiry
     transfer: Transfer
+    repeats: RepeatedSends
     read_pool_sequence: Callable[[Sequence[Attribute]], int]
 
     async def move(
         self, queue: Queue, target: Queue, dead: Sequence[Received | Entry], failures: Mapping[int, Failure]
     ) -> None:
         """Moves the `dead` messages to `target` in this order, each with the failure for its address, if any. Damaged
-        ones stay."""
+        ones stay. The second copy of a retried send is discarded instead, if no receive has seen it."""
         last = {one.address: one for one in dead}
         async with self.transfer.movers:
-            async for messages in self.transfer.read_contents(queue, dead):
+            async for read in self.transfer.read_contents(queue, dead):
+                unseen = [one for one in read if not last[one.address].receive_count]
+                gone = await self.repeats.discard_unneeded(queue, unseen, self.clock.now_ms())
+                messages = [one for one in read if one.address not in gone]
                 moves = [self._build(queue, target, m, last[m.address], failures.get(m.address)) for m in messages]
                 await self.transfer.move(queue, target, moves)
 

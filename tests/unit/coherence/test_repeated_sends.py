@@ -11,6 +11,8 @@ import pytest
 from msgspec.structs import replace
 
 from cqs.cache.memory.sends import SendRecords
+from cqs.coherence.expiry import REASON
+from cqs.dead_letter_reason import Failure
 from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.features import NAMES, RECENT_SENDS
 from cqs.invocation import WINDOW_MS, Invocation
@@ -162,6 +164,17 @@ async def test_delayed_orphan_is_searched_for_at_once(site):
     second = await attempt(site, 2, delay_ms=900_000)
     await site.b.engine.coherence.replaced_copies.step()
     assert [one.message_id for one in await site.b.stored(site.queue)] == [second.message_id]
+
+
+async def test_orphan_that_expires_unseen_is_no_second_dead_letter(site):
+    dead = await site.b.create("dead")
+    await leave_orphan(site)
+    second = await attempt(site, 2)
+    for shard in site.queue.list_shards():
+        addresses = [one.address async for page in site.town.store.scan(shard) for one in page]
+        await site.b.engine.coherence.dead_letters.move_stored(shard, dead, dict.fromkeys(addresses, Failure(REASON)))
+    assert [one.message_id for one in await site.b.stored(dead)] == [second.message_id]
+    assert not await site.b.stored(site.queue)
 
 
 async def test_orphan_that_was_delivered_answers_the_retry(site):
