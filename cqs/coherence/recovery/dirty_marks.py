@@ -52,6 +52,7 @@ nothing is dirty, and for LINGER_S after the cache has the leases that this node
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
@@ -132,6 +133,13 @@ class DirtyMarks(Mechanism):
             return False
         now_s = self._needed_s = self.clock.monotonic_s()
         return shard in self or now_s - self._read_s >= FRESH_S or now_s - self.heartbeat_s >= LEASE_S
+
+    async def confirm_suspect(self, shard: Shard) -> bool:
+        """Is `is_suspect`, but first reads the marks if their last read is too old to tell. Never raises."""
+        if shard not in self and self.clock.monotonic_s() - self._read_s >= FRESH_S:
+            with contextlib.suppress(CqsError):
+                await self.read()
+        return self.is_suspect(shard)
 
     async def record_unconfirmed(self, shard: Shard, addresses: Sequence[int], *, is_deleted: bool = False) -> None:
         """Makes these addresses dirty, and marks them. Never raises: the client's success stands, and a mark that can't

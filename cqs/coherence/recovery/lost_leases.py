@@ -64,8 +64,12 @@ class LostLeases(Mechanism):
         if outcomes.count(Outcome.DONE) == len(hidden):
             return taken
         lost = {one.address for one, outcome in zip(hidden, outcomes, strict=True) if outcome is not Outcome.DONE}
-        if attempt_id:
+        if attempt_id and self.clock.now_ms() < max(one.hidden_until_ms for one in hidden):
             return await self._abandon(queue, taken, attempt_id)
+        if attempt_id:
+            with contextlib.suppress(ServiceUnavailable):  # The leases have run out, so a repeat would gain nothing.
+                await self._abandon(queue, taken, attempt_id)
+            return []
         if gone := [one for one, outcome in zip(hidden, outcomes, strict=True) if outcome is Outcome.GONE]:
             await self._abandon(queue, gone, "")
         return await self.skip(queue, taken, lost, "")

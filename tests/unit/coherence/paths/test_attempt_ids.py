@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from cqs.coherence.recovery.dirty_marks import FRESH_S
 from cqs.errors import CacheUnavailable, ServiceUnavailable
 from cqs.service.delete import delete
 from cqs.service.receive import ReceiveRequest, receive
@@ -59,6 +60,29 @@ async def test_it_fails_if_the_cache_does_not_answer_and_its_repeat_gets_the_mes
 
     with pytest.raises(ServiceUnavailable):
         await attempt(a, queue)
+
+    assert describe(await attempt(b, queue)) == BOTH_UNCOUNTED
+
+
+async def test_it_does_not_fail_if_it_outlasts_its_timeout_and_another_receive_takes_over(nodes):
+    town, a, b, queue = nodes
+    others = []
+
+    async def outlast():
+        await town.pass_ms(2_000)
+        others.extend(await b.bodies(queue))
+
+    after_next_lease(town, outlast)
+    request = ReceiveRequest(10, wait_ms=0, visibility_ms=1_000, attempt_id="x")
+
+    assert (await receive(a.engine, queue, request, lambda: True), others) == ([], ["7", "8"])
+
+
+async def test_its_repeat_gets_the_messages_on_a_node_whose_read_of_the_marks_is_overdue(nodes):
+    town, a, b, queue = nodes
+    await attempt(a, queue)
+    town.clock.advance_ms(round(FRESH_S * 1_000))
+    assert b.engine.coherence.marks.is_suspect(shard_of(queue))
 
     assert describe(await attempt(b, queue)) == BOTH_UNCOUNTED
 
