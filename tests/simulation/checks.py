@@ -55,7 +55,7 @@ def find_failures(history: History) -> Iterator[Violation]:
 
 
 def find_false_alarms(history: History) -> Iterator[Violation]:
-    """The simulation has no fault of background work itself, so /ready never names any beside an outage."""
+    """/ready never names background work beside an outage, a partition, or a fault of what that work reads."""
     for ms, text in history.alarms[:1]:
         yield Violation(ms, "false alarm", (), text)
 
@@ -235,7 +235,8 @@ def find_sent_twice(history: History) -> Iterator[Violation]:
 
 def find_second_copies(history: History) -> Iterator[Violation]:
     """A send that an SDK retries delivers one message, whose id it is told, even through the loss of the first
-    attempt's node. An attempt that its retry has overtaken looks like a new call with the same id."""
+    attempt's node. An attempt that its retry has overtaken looks like a new call with the same id, and a message that
+    has used up half of its retention answers no retry."""
     deliveries = _group(history.deliveries, lambda one: one.body)
     for send in history.sends:
         if (
@@ -243,6 +244,7 @@ def find_second_copies(history: History) -> Iterator[Violation]:
             or not send.message_id
             or send.queue.endswith(".fifo")
             or send.body in history.overtaken
+            or send.ended + history.skew_ms - send.began >= history.retention_ms / 2
         ):
             continue
         # A retry that a pool's key answers leaves no record, so the loss of that answer too is a second fault.

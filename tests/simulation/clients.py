@@ -8,6 +8,7 @@ import contextlib
 import itertools
 from dataclasses import replace
 from functools import partial
+from math import inf
 from typing import TYPE_CHECKING
 
 from cqs.errors import CqsError, InvalidParameterValue, QueueDoesNotExist, ReceiptHandleExpired, ReceiptHandleIsInvalid
@@ -205,9 +206,8 @@ class Clients:
         return True
 
     def _record_results(self, sends: list[Send], results: list[str | None]) -> None:
-        stored = {
-            one.message_id for replica in self._world.keyspace.replicas.values() for one in replica.list_messages()
-        }
+        replicas = self._world.keyspace.replicas.values()
+        stored = {one.message_id for replica in replicas for one in (*replica.list_messages(), *replica.list_orphans())}
         for one, message_id in zip(sends, results, strict=True):
             if message_id:
                 one.ended, one.message_id, one.was_missing = self._loop.ms, message_id, message_id not in stored
@@ -265,9 +265,10 @@ class Clients:
                     self._history.failures.pop()  # Nobody hears it, and its retry may have taken its messages.
                 raise
             own.ended = self._loop.ms
-            whole.answered |= {
-                one.receipt.address: one.body for one in answer if self._history.find_origin(one.receipt)
-            }
+            # Tries with one attempt id have no order, so only its closed connection would stop an abandoned one.
+            by_ms = whole.ended if request.attempt_id else inf
+            origins = [(one, self._history.find_origin(one.receipt)) for one in answer]
+            whole.answered |= {one.receipt.address: one.body for one, at in origins if at and at.taken <= by_ms}
             return answer
 
         is_constant = self._draw_is_constant()

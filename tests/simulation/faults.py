@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from cqs.cluster.server_changes import add_server, remove_server
 from tests.simulation.history import Call, NodeLoss
 from tests.simulation.network import Fate, Trap, Weather
-from tests.simulation.store import STORE
+from tests.simulation.store import PARTITIONS, STORE
 from tests.simulation.trace import FAULT
 
 if TYPE_CHECKING:
@@ -72,7 +72,7 @@ def cut_off_from_store(world: Simulation, node: SimulatedNode):
 def lose_partition(world: Simulation, node: SimulatedNode):
     """The replicas of one partition do not answer another node, which goes on serving without what it reads there."""
     other = world.rng.choice([name for name in world.nodes if name != node.name])
-    with _holding(world.network.cuts, (other, world.rng.choice(("dirty_marks", "read_announcements", "beat")))):
+    with _holding(world.network.cuts, (other, world.rng.choice(PARTITIONS))):
         yield
 
 

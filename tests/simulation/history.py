@@ -52,7 +52,7 @@ class Send(Call):
     message_id: str = ""
     has_key: bool = False
     was_missing: bool = False
-    """No queue had its message when it was acknowledged, so no later purge explains a loss."""
+    """No queue had its message, or would get it, when it was acknowledged. So no later purge explains a loss."""
     attempts: list[Call] = field(default_factory=list)
     """Those that an SDK made of it."""
 

@@ -26,6 +26,7 @@ from cqs.store.dedup import SEQUENCE_MS_SHIFT
 from cqs.store.global_store import QueueChange
 from cqs.store.interface import Claim, Lease, Stored, Wanted
 from cqs.store.memory import MemoryStore
+from cqs.store.tombstones import Tombstones
 from tests.simulation.network import Network, finish
 
 
@@ -57,12 +58,29 @@ class Replica(MemoryStore):
         self.changes: dict[int, QueueChange | None] = {}
         self._defined: dict[QueueName, int] = defaultdict(int)
         self._collected_ms: dict[int, int] = defaultdict(int)
+        self._tombstones_of: dict[int, Tombstones] = defaultdict(Tombstones)
+        """By storage id: a delete in one generation of a queue hides nothing in another."""
         self.on_garbage: Callable[[Queue], None] = super()._forget
 
     def list_messages(self):
         """Of all queues, without those that were purged."""
         shards = [shard for queue in self._queues.values() for shard in queue.list_shards()]
         return [one for shard in shards for one in self._messages.get(shard.storage_id, {}).values()]
+
+    def list_orphans(self):
+        """Of purged and deleted queues, while a reconciliation may still move them."""
+        if all(one.is_shared or one.is_intent for one in self.changes.values() if one):
+            return []
+        present = {shard.storage_id for queue in self._queues.values() for shard in queue.list_shards()}
+        return [one for number, held in self._messages.items() if number not in present for one in held.values()]
+
+    def _insert(self, queue, messages) -> None:
+        self._tombstones = self._tombstones_of[queue.storage_id]
+        super()._insert(queue, messages)
+
+    def _delete(self, queue, addresses) -> None:
+        self._tombstones = self._tombstones_of[queue.storage_id]
+        super()._delete(queue, addresses)
 
     async def append(self, queue, messages) -> None:
         self._insert(queue, [one for one in messages if ids.ms_of(one.address) > self._collected_ms[queue.storage_id]])
@@ -95,7 +113,8 @@ class Replica(MemoryStore):
 
     def repair_messages(self, other: Replica, shard: Queue) -> None:
         finish(self.append(shard, list(other._messages.get(shard.storage_id, {}).values())))
-        self._delete(shard, [one for one in self._messages[shard.storage_id] if one in other._tombstones])
+        deleted = other._tombstones_of[shard.storage_id]
+        self._delete(shard, [one for one in self._messages[shard.storage_id] if one in deleted])
 
     async def head(self, queue, row, limit, start=0):
         held = self._messages.get(queue.storage_id, {})

@@ -31,7 +31,7 @@ from tests.simulation.api import Api
 from tests.simulation.cache import LinkConnector
 from tests.simulation.journal import JournalListener
 from tests.simulation.loop import Process
-from tests.simulation.store import SimulatedCoordination, SimulatedGlobalStore, SimulatedStore, StoreLink
+from tests.simulation.store import PARTITIONS, SimulatedCoordination, SimulatedGlobalStore, SimulatedStore, StoreLink
 
 if TYPE_CHECKING:
     from tests.simulation.world import Simulation
@@ -116,7 +116,7 @@ class SimulatedNode:
             engine.coherence.faults.attach(self.name, world.journals.faults.extend)
             await bootstrap.start(engine)
             async with asyncio.TaskGroup() as group:
-                own = engine.coherence.faults.build_loop(), self._watch_troubles(engine)
+                own = engine.coherence.faults.build_loop(store.poll_failure), self._watch_troubles(engine)
                 loops = [group.create_task(loop.run()) for loop in (*build_loops(engine), *own)]
                 await self._accept(engine)
                 for loop in loops:
@@ -127,8 +127,11 @@ class SimulatedNode:
         """Fills `History.alarms` with what /ready would list of background work."""
 
         def look() -> None:
-            if engine.cluster.membership.store_problem:
+            membership, cuts = engine.cluster.membership, self._world.network.cuts
+            if membership.store_problem:
                 engine.background.failures.excuse(STORE, HANG)
+            elif membership.remote_problem or any((self.name, read) in cuts for read in PARTITIONS):
+                engine.background.failures.excuse(STORE)
             for trouble in engine.background.failures.list_troubles():
                 self._world.history.alarms.append((self._world.loop.ms, f"{self.name}: {trouble.describe()}"))
 

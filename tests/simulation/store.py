@@ -23,6 +23,8 @@ from tests.simulation.keyspace import Keyspace, Replica
 from tests.simulation.network import Fate, finish
 
 STORE = "store"
+PARTITIONS = ("dirty_marks", "read_announcements", "beat")
+"""The calls whose partition a fault may cut a node off from."""
 TIMEOUT_S, TORN_S_MAX, POLL_S = 2.0, 8.0, 0.1
 READS = {
     "read", "filter_stored", "head", "occupied", "scan", "leases", "filter_confirmed", "secret", "queues", "find",
@@ -94,6 +96,10 @@ class SimulatedStore:
         self._claimed: dict[int, tuple] = {}
         """The queue and time of each new claim whose message is not stored yet."""
         self._waiting = asyncio.Lock()
+
+    def poll_failure(self) -> bool:
+        count, self._buffers.failures = self._buffers.failures, 0
+        return count > 0
 
     def __getattr__(self, name: str):
         method, link = getattr(Replica, name), self._link
