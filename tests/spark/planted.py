@@ -129,9 +129,8 @@ class InCassandra:
             " USING TIMESTAMP %s"
         )
         for one in messages:
-            await ask(
-                self.options, insert, values=(*_key(queue, one), one.body.encode(), write_timestamp(one.address) + 9)
-            )
+            stamp = write_timestamp(one.address) + 3_600 * 10**6  # A delete has the time of its batch's newest message.
+            await ask(self.options, insert, values=(*_key(queue, one), one.body.encode(), stamp))
 
     async def garble(self, queue: Queue, messages: Sequence[Message]) -> None:
         await self.add(queue, [msgspec.structs.replace(one, body="garbled") for one in messages])
