@@ -20,7 +20,7 @@ counts for nothing once two attempts have one number, or an attempt began after 
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import combinations
@@ -79,6 +79,22 @@ class RepeatedSends(Mechanism):
             await self.registry_sync.check_not_purged(queue)
         return found
 
+    async def withdraw_answered(self, queue: Queue, keyed: Sequence[Message]) -> Collection[int]:
+        """Withdraws the repeats that another attempt answers, and returns their addresses. The messages have just got
+        their keys of a pool, and are not stored yet. Raises as `find_stored`.
+
+            attempt 1                 attempt 2                 a consumer
+            ─────────                 ─────────                 ──────────
+            gets the key              finds no copy
+            stores m, puts it                                   receives m, deletes it: the key is free
+                                      gets the key, and looks again
+        """
+        found = await self.find_stored(queue, list_repeats(keyed)) if self.is_on else {}
+        for copy in found.values():
+            self.listener.send_replayed(queue.with_shard(copy.shard), [copy.address])
+        self.withdrawn |= found
+        return found
+
     async def record(self, queue: Queue, messages: Sequence[Message], stage: Stage) -> None:
         """Records copies that no put has recorded. Never raises."""
         await self._exchange(queue, [one for one in messages if one.invocation], stage)
@@ -129,6 +145,8 @@ class RepeatedSends(Mechanism):
             if any(one.attempt > 1 for one in copies):
                 messages.append(message)
         stage = Stage.STORED if self.store.reads_confirm else Stage.UNCERTAIN
+        keyed = [one for one in read if one.invocation and not _may_discard(one) and one.sent_ms > since_ms]
+        await self._exchange(queue, keyed, stage)
         known = await self._exchange(queue, messages, stage)
         for _ in range(LOOKS_MAX):
             if not any(self._is_undecided(one) for copies in known for one in copies):

@@ -100,20 +100,26 @@ class Pools(Mechanism):
     async def _append_owners(
         self, queue: Queue, keyed: Sequence[Message], replaced: Sequence[int], others: Sequence[Message]
     ) -> list[int]:
-        """Reserves keys, and appends `others` and the messages that got theirs. Returns the owner of each key."""
+        """Reserves keys, and appends `others` and the messages that got theirs, except retries that an earlier attempt
+        answers. Returns the owner of each key."""
         claims = [KeyClaim(one.group, one.sequence, one.address, old) for one, old in zip(keyed, replaced, strict=True)]
         owners = await self.reserve_keys(queue, claims) if claims else []
         granted = [one for one, owner in zip(keyed, owners, strict=True) if owner == one.address]
         try:
+            if granted and (answered := await self.write_path.repeats.withdraw_answered(queue, granted)):
+                await self._release_keys(queue, [one for one in granted if one.address in answered])
+                granted = [one for one in granted if one.address not in answered]
             if granted or others:
                 await self.write_path.append(queue, sorted([*granted, *others], key=lambda one: one.address))
         except StoreUnavailable:
-            if granted:
-                releases = [KeyClaim(one.group, one.sequence, replaced=one.address) for one in granted]
-                with contextlib.suppress(CacheUnavailable):
-                    await self.cache.reserve_keys(shard_of(queue), releases)
+            await self._release_keys(queue, granted)
             raise
         return owners
+
+    async def _release_keys(self, queue: Queue, messages: Sequence[Message]) -> None:
+        if releases := [KeyClaim(one.group, one.sequence, replaced=one.address) for one in messages]:
+            with contextlib.suppress(CacheUnavailable):
+                await self.cache.reserve_keys(shard_of(queue), releases)
 
     async def _find_originals(
         self, queue: Queue, keyed: Sequence[Message], owners: Sequence[int]

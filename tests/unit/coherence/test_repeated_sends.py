@@ -16,6 +16,7 @@ from cqs.dead_letter_reason import Failure
 from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.features import NAMES, RECENT_SENDS
 from cqs.invocation import WINDOW_MS, Invocation
+from cqs.message import Attribute
 from cqs.service import queues
 from cqs.service.receive import ReceiveRequest, receive
 from cqs.service.send import MessageInput, send, send_batch
@@ -175,6 +176,26 @@ async def test_orphan_that_expires_unseen_is_no_second_dead_letter(site):
         await site.b.engine.coherence.dead_letters.move_stored(shard, dead, dict.fromkeys(addresses, Failure(REASON)))
     assert [one.message_id for one in await site.b.stored(dead)] == [second.message_id]
     assert not await site.b.stored(site.queue)
+
+
+@pytest.mark.parametrize("site", [{"cqs:pool": "true"}], indirect=True)
+@pytest.mark.parametrize("is_put", [True, False])
+async def test_retry_with_a_key_is_not_stored_if_the_first_is_consumed_while_it_asks_for_the_key(site, is_put):
+    keyed, pools = {"attributes": (Attribute("cqs.key", "String", b"k"),)}, site.b.engine.coherence.pools
+    reserve = pools.reserve_keys
+
+    async def consume_and_reserve(*args):
+        pools.reserve_keys = reserve
+        await (resume() if is_put else refill(site))
+        assert await site.b.drain(site.queue) == ["m"]
+        return await reserve(*args)
+
+    resume = await (stall(site, 1, **keyed) if is_put else leave_orphan(site, **keyed))
+    pools.reserve_keys = consume_and_reserve
+    assert (await attempt(site, 2, **keyed)).origin == 1
+    assert await count_delivered(site) == 0
+    await send(site.b.engine, site.queue, MessageInput("next", **keyed), "sender")
+    assert await site.b.drain(site.queue) == ["next"]
 
 
 async def test_orphan_that_was_delivered_answers_the_retry(site):
