@@ -54,7 +54,8 @@ def download_wheels(folder):
     backend = tomllib.loads((ROOT / "pyproject.toml").read_text())["build-system"]["requires"]
     extras = re.search(r"/package\)(\[.*\])", DOCKERFILE.read_text())[1]
     options = "--only-binary=:all:", f"--python-version={DEBIAN_PYTHON}", f"--dest={folder}"
-    run(sys.executable, "-m", "pip", "download", *options, f"{ROOT}{extras}", *backend)
+    # Pip judges markers by the Python that runs it. Redis's client needs async-timeout before 3.11.3, as on Debian.
+    run(sys.executable, "-m", "pip", "download", *options, f"{ROOT}{extras}", "async-timeout", *backend)
 
 
 def build(buildah, wheels, *options):
