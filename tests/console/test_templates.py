@@ -122,7 +122,8 @@ def test_every_template_of_the_console_is_cached(directory: Path) -> None:
 @pytest.mark.extended
 def test_a_server_compiles_its_pages_at_the_first_visit_and_not_before(directory: Path) -> None:
     with serving("--in-memory", TMPDIR=str(directory), PYTHONDONTWRITEBYTECODE="") as server:
-        assert server.get("/ready")[0] == 200
+        # A probe is answered before the console is loaded, and /metrics only after that.
+        assert server.get("/metrics")[0] == 200
         at_start = len(cached(directory))
         assert server.get("/ADMIN/")[0] == 200
         server.stop()
