@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 
 import pytest
@@ -43,8 +44,9 @@ def huge(tmp_path: Path) -> Path:
     ],
 )
 async def test_a_command_refuses_a_huge_input(shell: Shell, huge: Path, words: str, limit: int) -> None:
-    with huge.open("rb") as file:
-        result = await shell.run(*words.format(huge).split(), given=file)
+    # Like a real standard input, it does not own its descriptor: Click's older runners leave it unclosed.
+    with huge.open("rb") as file, os.fdopen(file.fileno(), "rb", closefd=False) as given:
+        result = await shell.run(*words.format(huge).split(), given=given)
 
     assert isinstance(result.exception, CqsError | OSError)
     assert f" {limit} MiB" in str(result.exception)
