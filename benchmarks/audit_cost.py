@@ -1,4 +1,4 @@
-"""Compares the CPU of the audit's commands with another checkout's. It counts the whole machine, which must be idle.
+"""Measures the CPU of the audit's commands. It counts the whole machine, which must be idle.
 
 small    a batch audit of 50 messages
 large    a batch audit of a million events, in which 5 % of the messages are delivered twice
@@ -79,25 +79,28 @@ def _measure_idle(checkout: Path, folder: Path) -> float:
 
 
 def main() -> None:
-    """Prints the medians of each case, and their ratio."""
+    """Prints the median of each case, and with `--against` the other checkout's and their ratio."""
     cases = {
         "small": partial(_measure_batch, 50),
         "large": partial(_measure_batch, 328_000),
         "idle": partial(_measure_idle),
     }
     parser = argparse.ArgumentParser(prog="python -m benchmarks.audit_cost", description=__doc__.partition("\n")[0])
-    parser.add_argument("--against", type=Path, required=True, metavar="FOLDER", help="the other checkout")
+    parser.add_argument("--against", type=Path, metavar="FOLDER", help="another checkout")
     parser.add_argument("--cases", nargs="+", choices=cases, default=list(cases))
     parser.add_argument("--rounds", type=int, default=1)
     options = parser.parse_args()
+    checkouts = [Path.cwd(), options.against] if options.against else [Path.cwd()]
     for name in options.cases:
         figures: list[float] = []
-        for checkout in [Path.cwd(), options.against] * options.rounds:
+        for checkout in checkouts * options.rounds:
             with tempfile.TemporaryDirectory() as folder:
                 Path(folder, "journal").mkdir()
                 figures.append(cases[name](checkout, Path(folder)))
-        here, there = statistics.median(figures[::2]), statistics.median(figures[1::2])
-        print(f"{name}: {here:.3g} against {there:.3g}, ratio {here / there:.2f}", flush=True)
+        here, *others = (statistics.median(figures[first :: len(checkouts)]) for first in range(len(checkouts)))
+        print(
+            f"{name}: {here:.3g}", *(f"against {there:.3g}, ratio {here / there:.2f}" for there in others), flush=True
+        )
 
 
 if __name__ == "__main__":
