@@ -86,11 +86,13 @@ def test_one_small_redis_takes_over_the_fifo_backlog_of_another(start_node, stac
 
     caches[0].stop()
 
-    assert [count(b, name) for name in by_server.values()] == [34_000] * 2
+    # The other queue keeps the count that it made while its sends met top-ups, which is approximate (`Skips.end`).
+    assert count(b, by_server[caches[0].path]) == 34_000
     build(b, "neighbour.fifo", 200)
     check_drains_in_order(nodes, "neighbour.fifo", 200)
     for name in by_server.values():
         check_drains_in_order(nodes, name, 34_000)
+    wait_until(lambda: not any(count(b, name) for name in by_server.values()))
     with redis.Redis(unix_socket_path=caches[1].path) as admin:
         assert "errorstat_OOM" not in admin.info("errorstats")
 

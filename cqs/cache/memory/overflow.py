@@ -67,7 +67,11 @@ class Skips:
         self.bound = min(self.bound, entry.sequence + (not entry.receive_number))
 
     def end(self, rest: Overflow | None) -> None:
-        """Ends a top-up after which the shard stays partial."""
+        """Ends a top-up after which the shard stays partial.
+
+        If it has read the whole store, the count starts again from the skips. They include twice what was both put and
+        read meanwhile, so the count can be too high by that many until the next such top-up.
+        """
         self.base, self.token, self.leased_until_ms = rest or Overflow(start=ids.END), 0, 0
         if self.base.start == ids.END:
             self.change = self.count
