@@ -90,7 +90,7 @@ class WatchedPlace(Place):
         path = self.folder / f"sentinel-{port}.conf"
         path.write_text(f"port {port}\nbind 127.0.0.1\nsentinel monitor {SERVICE} 127.0.0.1 {self._primary} 2\n")
         command = ["redis-server", str(path), "--sentinel"]
-        process = subprocess.Popen(command, stdout=subprocess.DEVNULL, preexec_fn=ends_with_parent())
+        process = subprocess.Popen(command, preexec_fn=ends_with_parent())
         self._stack.enter_context(process)
         self._stack.callback(process.kill)
 
@@ -98,8 +98,16 @@ class WatchedPlace(Place):
         _, port = await ask(self._sentinels[0], "SENTINEL", "GET-MASTER-ADDR-BY-NAME", SERVICE)
         return int(port) == self._primary
 
+    async def _is_replica_known(self) -> bool:
+        """Returns whether every Sentinel has seen the replica in that role. One that last saw it as a primary would
+        take its next promotion for an old mistake, and undo it at once."""
+        seen = [await ask(port, "SENTINEL SLAVES", SERVICE) for port in self._sentinels]
+        roles = [[(one["port"], one["role-reported"], one["master-link-status"]) for one in found] for found in seen]
+        return all(role == [(self._replica, "slave", "ok")] for role in roles)
+
     async def fail_over(self, node: int) -> int:
         """Runs one failover to its end. Returns how many of the node's connections to the old primary were cut."""
+        assert await holds_soon(self._is_replica_known)
         assert await holds_soon(partial(ask, self._sentinels[0], "SENTINEL", "FAILOVER", SERVICE))
         old, self._primary, self._replica = self._primary, self._replica, self._primary
         assert await holds_soon(self._is_primary_named)
