@@ -86,8 +86,7 @@ def test_one_small_redis_takes_over_the_fifo_backlog_of_another(start_node, stac
 
     caches[0].stop()
 
-    # The other queue keeps the count that it made while its sends met top-ups, which is approximate (`Skips.end`).
-    assert count(b, by_server[caches[0].path]) == 34_000
+    assert [count(b, name) for name in by_server.values()] == [34_000] * 2
     build(b, "neighbour.fifo", 200)
     check_drains_in_order(nodes, "neighbour.fifo", 200)
     for name in by_server.values():
