@@ -97,10 +97,12 @@ def main() -> None:
             with tempfile.TemporaryDirectory() as folder:
                 Path(folder, "journal").mkdir()
                 figures.append(cases[name](checkout, Path(folder)))
-        here, *others = (statistics.median(figures[first :: len(checkouts)]) for first in range(len(checkouts)))
-        print(
-            f"{name}: {here:.3g}", *(f"against {there:.3g}, ratio {here / there:.2f}" for there in others), flush=True
-        )
+        here = statistics.median(figures[:: len(checkouts)])
+        line = f"{name}: {here:.3g}"
+        if options.against:
+            there = statistics.median(figures[1::2])
+            line += f" against {there:.3g}, ratio {here / there:.2f}"
+        print(line, flush=True)
 
 
 if __name__ == "__main__":
