@@ -282,7 +282,7 @@ class Window(msgspec.Struct, frozen=True):
 
     def add_overflow(self) -> Counts:
         """Returns the counts of the whole shard, which never looks empty."""
-        cached, count = self.cached, max(1, self.overflow.count)
+        cached, count = self.cached, max(0 if self.cached.ready else 1, self.overflow.count)
         delayed = min(count, self.overflow.notes.delayed)
         return msgspec.structs.replace(cached, ready=cached.ready + count - delayed, delayed=cached.delayed + delayed)
 
@@ -355,7 +355,8 @@ class QueueCache(Protocol):
 
         Messages go to the overflow while the shard has `window` ready ones or is at its capacity, or while older ones
         wait there (`cqs.cache.memory.overflow`). If `window` is 0, they go there only behind older messages, and are
-        not counted. The window is larger by `Window.grouped`.
+        not counted. Otherwise a send also counts if a top-up has loaded it before its put. The window is larger by
+        `Window.grouped`.
 
         The record of a `SentEntry` is added in any case (see `record_sends`). If a later attempt is known, the entry
         loses its content. Either all entries are of that type, or none."""

@@ -44,7 +44,7 @@ class Deferred(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Notes(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds what one top-up leaves for the next. The cache only keeps it."""
+    """Holds what one top-up leaves for the next. The cache keeps it, and looks only at `count_after_ms`."""
 
     deferred: Deferred | None = None
     delayed: int = 0

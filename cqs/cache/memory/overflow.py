@@ -16,6 +16,16 @@ when a top-up reaches the end of the store.
 
 Two kinds of puts are never skipped: a FIFO message that precedes one in the window, and any other message that has been
 received, since the shard decides whose lease counts (`cqs.coherence.recovery.fallback`).
+
+The overflow's count goes up for each send that is put, and down for each message that is loaded. Either may come first:
+
+    a sender                        count                        a top-up
+    ────────                        ─────                        ────────
+    appends 7                       -1 ◄──────────────────────── reads the row of 7, fills 7
+    puts 7, which is known ───────► +1
+
+The count remains an estimate after a fill or a repair, and if a put takes so long that the shard becomes whole, partial
+and topped up again meanwhile. It decides nothing about delivery, and is dropped once the shard is whole.
 """
 
 from __future__ import annotations
@@ -39,6 +49,8 @@ class Skips:
     token: int = 0
     """The id of the fill or top-up that is running, or 0."""
     leased_until_ms: int = 0
+    has_loaded: bool = False
+    """Whether a load has taken messages off the count since that last started. Only then does a known put add to it."""
     change: int = 0
     """How much the overflow's count differs from that of `base`."""
     count: int = 0
@@ -66,12 +78,17 @@ class Skips:
         self.lowest = min(self.lowest, entry.address)
         self.bound = min(self.bound, entry.sequence + (not entry.receive_number))
 
-    def end(self, rest: Overflow | None) -> None:
-        """Ends a top-up after which the shard stays partial.
+    def end(self, rest: Overflow | None, is_top_up: bool) -> None:
+        """Ends a load after which the shard stays partial.
 
-        If it has read the whole store, the count starts again from the skips. They include twice what was both put and
-        read meanwhile, so the count can be too high by that many until the next such top-up.
+        If it has read the whole store, only skipped and deferred messages are missing. The count then starts again from
+        those, which undoes the drift of an outage. But the skips include twice what was both put and read. So a top-up
+        that deferred nothing keeps a count that was known, unless that is further from 0 than the skips can explain.
         """
+        running = self.overflow.count
+        is_kept = is_top_up and rest is None and self.base.notes.count_after_ms is None and abs(running) <= self.count
         self.base, self.token, self.leased_until_ms = rest or Overflow(start=ids.END), 0, 0
-        if self.base.start == ids.END:
-            self.change = self.count
+        if is_kept:
+            self.change = running
+        elif self.base.start == ids.END:
+            self.change, self.has_loaded = self.count, False

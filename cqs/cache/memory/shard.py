@@ -107,6 +107,9 @@ class MemoryShard:
         for entry in entries:
             if entry.receive_number > ledger.number:
                 ledger.number = entry.receive_number
+        if self.skips and self.skips.has_loaded and window:
+            sends = [entry for entry in entries if not entry.receive_number]
+            self.skips.change += len(sends) - len(self._filter_fresh(sends, removed))
         entries = self._exclude_removed(entries, removed)
         if 0 < window < len(ledger.entries) + len(entries):
             window += self.count_grouped()
@@ -151,7 +154,7 @@ class MemoryShard:
         skips = self.skips
         if not skips or self.residency is not Residency.READY or 0 < skips.leased_until_ms - now_ms <= TOP_UP_LEASE_MS:
             return None
-        self.skips = Skips(skips.overflow, token, now_ms + TOP_UP_LEASE_MS)
+        self.skips = Skips(skips.overflow, token, now_ms + TOP_UP_LEASE_MS, skips.has_loaded)
         return self.skips.base
 
     def end_top_up(self, rest: Overflow | None, now_ms: int) -> Sequence[Entry]:
@@ -164,7 +167,7 @@ class MemoryShard:
             self.skips = None
             self.ledger.check_at(NEVER_MS)
             return skips.pending
-        skips.end(rest)
+        skips.end(rest, is_top_up=self.residency is Residency.READY)
         self.ledger.check_at(now_ms + CHECK_MS)
         return ()
 
@@ -177,7 +180,7 @@ class MemoryShard:
         ledger = self.ledger
         ledger.number = max([ledger.number, *(entry.receive_number for entry in entries)])
         enqueue = ledger.order.fill if self.residency is Residency.INITIALIZING else ledger.order.join
-        fresh = [entry for entry in self._exclude_removed(entries, removed) if entry.address not in ledger.entries]
+        fresh = self._filter_fresh(entries, removed)
         if skips := self.skips:
             if self.shard.is_fifo:
                 bound = skips.bound
@@ -186,6 +189,7 @@ class MemoryShard:
                 fresh = [entry for entry in fresh if entry.sequence < bound]
             skips.leased_until_ms = now_ms + TOP_UP_LEASE_MS
             skips.change -= len(fresh)
+            skips.has_loaded |= bool(fresh)
         self._raise_top(fresh)
         ledger.add(fresh, enqueue, now_ms)
 
@@ -421,6 +425,10 @@ class MemoryShard:
 
     def _is_outdated(self, request: TakeRequest) -> bool:
         return request.pool_version != self.pool_version and not 0 < request.pool_version < self.pool_version
+
+    def _filter_fresh(self, entries: Sequence[Entry], removed: Set[int]) -> list[Entry]:
+        """Returns the entries that are neither known nor removed."""
+        return [entry for entry in self._exclude_removed(entries, removed) if entry.address not in self.ledger.entries]
 
     def _exclude_removed(self, entries: Sequence[Entry], removed: Set[int]) -> Sequence[Entry]:
         if not removed and not self.removed:

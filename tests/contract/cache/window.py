@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from cqs import ids
 from cqs.cache.overflow import CHECK_MS, TOP_UP_LEASE_MS, Notes, Overflow
 from tests.contract.cache.bench import of
@@ -86,6 +88,75 @@ class WindowRules:
         await end_top_up(bench, token, 3)
 
         assert await read_overflow(bench) == Overflow(start=4, count=3)
+
+    @pytest.mark.parametrize("rest", [None, Overflow(start=8, count=1)], ids=["to the end", "to a full window"])
+    @pytest.mark.parametrize("late", [4, 7])
+    @pytest.mark.parametrize("read", [(), (5, 6), (4, 5, 6, 7)], ids=str)
+    async def test_a_send_that_a_top_up_also_reads_is_counted_once(self, bench, read, late, rest):
+        await put(bench, 1, 2, 3)
+        token = await begin_top_up(bench)
+        await put(bench, *(number for number in range(4, 9) if number != late))
+
+        await end_top_up(bench, token, 3, *read, rest=rest)
+        await put(bench, late)
+
+        assert await bench.numbers() == (8, 0, 0)
+
+    async def test_so_is_one_that_is_deleted_before_its_put_and_the_next_top_up(self, bench):
+        await put(bench, 1, 2, 3, 5)
+        await end_top_up(bench, await begin_top_up(bench), 3, 4, rest=Overflow(start=5, count=2))
+        await bench.remove(4)
+        await begin_top_up(bench)
+
+        await put(bench, 4)
+        await put(bench, 3, window=0)
+        await bench.cache.put(bench.shard, [bench.leased(3, for_ms=9_000, receive_number=7)], None, 2)
+
+        assert await bench.numbers() == (4, 0, 0)
+
+    async def test_so_is_one_that_was_loaded_before_the_overflow_began(self, bench):
+        await put(bench, 1, 2, 3)
+        await end_top_up(bench, await begin_top_up(bench), 3, 4)
+
+        await put(bench, 5, 6)
+        await put(bench, 4)
+
+        assert await bench.numbers() == (6, 0, 0)
+
+    @pytest.mark.parametrize(
+        "wrong",
+        [Overflow(start=3, count=90), Overflow(start=3, count=-90), Overflow(start=3, notes=Notes(count_after_ms=0))],
+        ids=["too high", "too low", "uncounted"],
+    )
+    async def test_a_wrong_count_starts_again_at_the_end_of_the_store(self, bench, wrong):
+        await put(bench, 1, 2, 3)
+        await end_top_up(bench, await begin_top_up(bench), rest=wrong)
+        token = await begin_top_up(bench)
+        await put(bench, 5, 6, 7)
+
+        await end_top_up(bench, token, 3, 4)
+        await put(bench, 4)
+
+        assert await read_overflow(bench) == Overflow(start=5, count=3)
+
+    async def test_a_fill_that_reads_the_whole_store_counts_the_puts_that_it_left(self, fifo):
+        await fifo.cache.drop(fifo.shard)
+        epoch = await fifo.cache.begin_fill(fifo.shard, fifo.retention_ms, None, True)
+        await put(fifo, 7, 8, 9)
+
+        await end_top_up(fifo, epoch, 1, 2)
+
+        assert await read_overflow(fifo) == Overflow(start=7, count=3)
+
+    async def test_an_overflow_of_none_adds_to_the_count_only_once_nothing_is_ready(self, standard):
+        await put(standard, 1, 2, 3)
+        token = await begin_top_up(standard)
+        await put(standard, 4, 5, 6)
+        await end_top_up(standard, token, 3, 4, 5, 6)
+
+        assert await standard.numbers() == (6, 0, 0)
+        await standard.take()
+        assert await standard.numbers() == (1, 6, 0)
 
     async def test_puts_join_a_window_that_lacks_only_deferred_messages(self, bench):
         await put(bench, 1, 2, 3)

@@ -14,7 +14,7 @@ if now < o.leased and o.leased <= now + TOP_UP_LEASE_MS then
   return {}
 end
 local overflow = to_overflow(o)
-o = make_skips(unpack(overflow))
+o = make_skips(overflow[1], overflow[2], overflow[3], o.has_loaded)
 o.token, o.leased = ARGV[5], now + TOP_UP_LEASE_MS
 write_skips(o)
 return overflow

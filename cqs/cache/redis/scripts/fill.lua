@@ -31,7 +31,7 @@ local function admit(messages)
       admitted[#admitted + 1], is_admitted[m.address] = m, true
     end
   end
-  o.leased, o.change = now + TOP_UP_LEASE_MS, o.change - #admitted
+  o.leased, o.change, o.has_loaded = now + TOP_UP_LEASE_MS, o.change - #admitted, o.has_loaded or #admitted > 0
   if is_last then
     local is_whole = ARGV[8] == '' and call('LLEN', PENDING) == 4 * o.skips
     for _, m in ipairs(is_whole and read_entries(s, call('LRANGE', PENDING, 0, -1), 1) or {}) do
@@ -42,8 +42,16 @@ local function admit(messages)
     call('UNLINK', PENDING)
     s.check, s.is_changed = not is_whole and now + CHECK_MS or nil, true
     expect(s, s.check or NEVER)
+    -- See `Skips.end` in cache/memory/overflow.py.
+    local running, is_counted = o.base + o.change, not string.find(o.notes, '"count_after_ms":%d')
+    local is_kept = s.is_ready and ARGV[8] == '' and is_counted and math.abs(running) <= o.skips
     o.start, o.base, o.notes = ARGV[8] == '' and NO_ADDRESS or ARGV[8], tonumber(ARGV[9]), ARGV[10]
-    o.token, o.leased, o.change = '', 0, o.start == NO_ADDRESS and o.skips or o.change
+    o.token, o.leased = '', 0
+    if is_kept then
+      o.change = running
+    elseif o.start == NO_ADDRESS then
+      o.change, o.has_loaded = o.skips, false
+    end
   end
   write_skips(o)
   return admitted

@@ -63,13 +63,19 @@ local function admit(messages)
   return admitted
 end
 
-local number = 0
+local number, sends = 0, 0
 for i = 9, #ARGV, 4 do
-  if ARGV[i] ~= '0' then
-    number = math.max(number, tonumber(string.match(ARGV[i], '^%d+ %d (%d+)') or 0))
-  end
+  local own = ARGV[i] == '0' and 0 or tonumber(string.match(ARGV[i], '^%d+ %d (%d+)') or 0)
+  number, sends = math.max(number, own), sends + (own == 0 and 1 or 0)
 end
 local fresh = read_entries(s, ARGV, 8)
+-- A top-up that loaded a send before its put has already taken it off the overflow's count.
+if s.check and window > 0 and 7 + 4 * #fresh < #ARGV and call('HGET', STATE, 'loaded') == '1' then
+  for _, m in ipairs(fresh) do
+    sends = sends - (m.number == '0' and 1 or 0)
+  end
+  call('HINCRBY', STATE, 'change', sends)
+end
 if number > 0 and number > tonumber(call('HGET', STATE, 'number')) then
   call('HSET', STATE, 'number', text(number))
 end
