@@ -125,6 +125,18 @@ def test_a_node_without_windows_can_join_a_cluster_with_a_partial_queue(start_no
     check_drains_in_order([old, new], "beside.fifo", 1_000)
 
 
+def test_a_partial_queue_of_either_version_is_counted_and_drained_by_both(start_node, stack, tmp_path_factory):
+    cache, source = stack.enter_context(RedisProcess()), export("4d96ef32", tmp_path_factory.mktemp("source"))
+    nodes = [start_node("old", cache, source=source, cache_window=50), start_node("new", cache, cache_window=50)]
+
+    for node, name in zip(nodes, ["old.fifo", "new.fifo"], strict=True):
+        build(node, name, 1_000)
+        with redis.Redis(unix_socket_path=cache.path) as admin:
+            assert max(map(admin.hlen, admin.keys("*:meta"))) < 1_000
+        assert [count(one, name) for one in nodes] == [1_000] * 2
+        check_drains_in_order(nodes, name, 1_000)
+
+
 def test_ready_jobs_are_delivered_from_behind_scheduled_ones_while_redis_is_down(start_node, stack):
     node = start_node("a", cache := stack.enter_context(RedisProcess()))
     node.call("CreateQueue", QueueName="jobs", tags={"cqs:pool": "true"})
