@@ -302,7 +302,7 @@ class ShardSummary(msgspec.Struct, frozen=True):
     @property
     def is_counted(self) -> bool:
         """Whether `counts` are of all the shard's messages."""
-        is_uncounted = self.window is not None and self.window.overflow.notes.count_after_ms is not None
+        is_uncounted = self.window is not None and not self.window.overflow.is_counted
         return self.state.residency is Residency.READY and not is_uncounted
 
     @property

@@ -64,6 +64,11 @@ class Overflow(msgspec.Struct, frozen=True, kw_only=True):
     notes: Notes = Notes()
 
     @property
+    def is_counted(self) -> bool:
+        """Whether `count` is known. After a fill it is not, until a node has counted the store."""
+        return self.notes.count_after_ms is None
+
+    @property
     def lowest(self) -> int:
         """The address below which no message is missing."""
         return min(self.start, self.notes.deferred.start) if self.notes.deferred else self.start

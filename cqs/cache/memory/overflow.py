@@ -50,7 +50,8 @@ class Skips:
     """The id of the fill or top-up that is running, or 0."""
     leased_until_ms: int = 0
     has_loaded: bool = False
-    """Whether a load has taken messages off the count since that last started. Only then does a known put add to it."""
+    """Whether a load has lowered the count since it last started afresh. Only then does the put of a message that is
+    already cached, or removed, raise it."""
     change: int = 0
     """How much the overflow's count differs from that of `base`."""
     count: int = 0
@@ -86,7 +87,7 @@ class Skips:
         that deferred nothing keeps a count that was known, unless that is further from 0 than the skips can explain.
         """
         running = self.overflow.count
-        is_kept = is_top_up and rest is None and self.base.notes.count_after_ms is None and abs(running) <= self.count
+        is_kept = is_top_up and rest is None and self.base.is_counted and abs(running) <= self.count
         self.base, self.token, self.leased_until_ms = rest or Overflow(start=ids.END), 0, 0
         if is_kept:
             self.change = running

@@ -174,17 +174,13 @@ class TopUps(Mechanism):
         for _ in range(tries):
             if begun := await self.cache.begin_top_up(shard):
                 token, rest = begun
-                if not _is_counted(rest) and (await self.cache.state(shard)).epoch == epoch:
+                if not rest.is_counted and (await self.cache.state(shard)).epoch == epoch:
                     rest = replace(rest, count=rest.count + missing, notes=replace(rest.notes, count_after_ms=after_ms))
                 await self.cache.fill(shard, token, [], is_last=True, rest=rest)
                 return
             if await self.windows.read(queue) is None:
                 return
             await self.clock.sleep(PAUSE_S)
-
-
-def _is_counted(overflow: Overflow) -> bool:
-    return overflow.notes.count_after_ms is None
 
 
 def _has_deliverable(queue: Queue, window: Window) -> bool:

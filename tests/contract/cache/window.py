@@ -102,7 +102,7 @@ class WindowRules:
 
         assert await bench.numbers() == (8, 0, 0)
 
-    async def test_so_is_one_that_is_deleted_before_its_put_and_the_next_top_up(self, bench):
+    async def test_a_send_that_is_loaded_and_deleted_before_its_put_leaves_the_count_right(self, bench):
         await put(bench, 1, 2, 3, 5)
         await end_top_up(bench, await begin_top_up(bench), 3, 4, rest=Overflow(start=5, count=2))
         await bench.remove(4)
@@ -114,7 +114,7 @@ class WindowRules:
 
         assert await bench.numbers() == (4, 0, 0)
 
-    async def test_so_is_one_that_was_loaded_before_the_overflow_began(self, bench):
+    async def test_a_send_that_was_loaded_before_the_overflow_began_is_counted_once(self, bench):
         await put(bench, 1, 2, 3)
         await end_top_up(bench, await begin_top_up(bench), 3, 4)
 
@@ -148,7 +148,7 @@ class WindowRules:
 
         assert await read_overflow(fifo) == Overflow(start=7, count=3)
 
-    async def test_an_overflow_of_none_adds_to_the_count_only_once_nothing_is_ready(self, standard):
+    async def test_an_empty_overflow_adds_to_the_count_only_once_nothing_is_ready(self, standard):
         await put(standard, 1, 2, 3)
         token = await begin_top_up(standard)
         await put(standard, 4, 5, 6)
