@@ -1,17 +1,22 @@
-"""A data directory with the recent sends by which retries are recognized.
+"""A data directory and a PostgreSQL schema with the recent sends by which retries are recognized.
 
     python -m tests.compat.retry_sample NAME
 
-records it in retries/NAME. Never record a released one again.
+records them in retries/NAME. Never record a released one again.
 """
 
 from __future__ import annotations
 
 import json
 import sys
+import tempfile
+import time
+from pathlib import Path
 from typing import Any
 
+from tests.compat.postgres_sample import create_settings, dump
 from tests.compat.server import ACCOUNT, HERE, Server, record_sample
+from tests.postgres_server import run_postgres
 
 RETRIES = HERE / "retries"
 QUEUES = {"plain": {}, "sharded": {"cqs:shards": "3"}, "pool": {"cqs:pool": "true"}}
@@ -69,5 +74,17 @@ def check_retries(server: Server, expected: dict[str, Any]) -> None:
     assert drain(server) == 0
 
 
+def _record_schema(target: Path) -> None:
+    with run_postgres() as host, tempfile.TemporaryDirectory() as directory:
+        settings = create_settings(host)
+        with Server(Path(directory), settings | {"journal": "off"}) as server:
+            expected = write_retries(server)
+        expected["stopped_ms"] = time.time_ns() // 1_000_000
+        target.mkdir()
+        (target / "dump.sql").write_text(dump(settings["postgres"]), "utf-8")
+    (target / "expected.json").write_text(json.dumps(expected) + "\n")
+
+
 if __name__ == "__main__":
     record_sample(RETRIES / sys.argv[1], write_retries)
+    _record_schema(RETRIES / sys.argv[1] / "postgres")

@@ -32,7 +32,7 @@ def cache():
         yield process
 
 
-@pytest.fixture(scope="module", params=list_releases())
+@pytest.fixture(scope="module", params=[*list_releases(), "e4c2cfa9"])
 def cluster(request, tmp_path_factory, cassandra_ring, cache):
     source, directory = export(request.param, tmp_path_factory.mktemp("source")), tmp_path_factory.mktemp("cluster")
     settings = create_keyspace(cassandra_ring, source, directory) | {"redis": cache.url}
@@ -232,7 +232,9 @@ def test_publish_through_the_new_node_is_received_through_the_old_one(cluster, s
 
 
 @pytest.mark.parametrize("step", [1, -1], ids=["old-to-new", "new-to-old"])
-@pytest.mark.parametrize("release", ["b89615e", "f086ad4", "a26f77d3", "e94bc4af", "824d1d6e", "7e5a629c", "4d96ef32"])
+@pytest.mark.parametrize(
+    "release", ["b89615e", "f086ad4", "a26f77d3", "e94bc4af", "824d1d6e", "7e5a629c", "4d96ef32", "e4c2cfa9"]
+)
 def test_pools_shards_topics_jobs_and_the_list_of_redis_servers_cross_nodes(release, step, tmp_path, cassandra_ring):
     source = export(release, tmp_path)
     with RedisProcess() as cache, RedisProcess() as added:

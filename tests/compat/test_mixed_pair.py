@@ -16,7 +16,7 @@ pytestmark = [pytest.mark.extended, needs("pg_ctlcluster")]
 
 
 @pytest.mark.parametrize("step", [1, -1], ids=["old-to-new", "new-to-old"])
-@pytest.mark.parametrize("release", ["a26f77d3", "e94bc4af", "824d1d6e", "7e5a629c", "4d96ef32"])
+@pytest.mark.parametrize("release", ["a26f77d3", "e94bc4af", "824d1d6e", "7e5a629c", "4d96ef32", "e4c2cfa9"])
 def test_standby_takes_over_all_that_the_other_version_stored(release, step, tmp_path, tmp_path_factory):
     sources = (export(release, tmp_path_factory.mktemp("source")), ROOT)[::step]
     with run_postgres() as host:

@@ -86,7 +86,9 @@ class Upgrade:
         assert verdict.causes[Cause.UNEXPLAINED] == 0
 
 
-@pytest.mark.parametrize("release", ["b89615e", "f086ad4", "a26f77d3", "e94bc4af", "824d1d6e", "7e5a629c", "4d96ef32"])
+@pytest.mark.parametrize(
+    "release", ["b89615e", "f086ad4", "a26f77d3", "e94bc4af", "824d1d6e", "7e5a629c", "4d96ef32", "e4c2cfa9"]
+)
 async def test_upgrade_loses_nothing_and_old_and_new_nodes_fail_over_together(cluster, seed):
     caches, old, new, keyspace = cluster
     upgrade = Upgrade(old, new, ENDLESS, seed)

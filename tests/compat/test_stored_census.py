@@ -1,4 +1,4 @@
-"""A census, in a journal file as it was first written."""
+"""A census, in a journal file as it was first written. 0.8.0 (e4c2cfa9) writes the same bytes."""
 
 from pathlib import Path
 

@@ -2,6 +2,7 @@
 
 from contextlib import ExitStack
 
+import psycopg
 import pytest
 
 from tests.compat.postgres_sample import create_settings
@@ -13,11 +14,26 @@ from tests.redis_server import RedisProcess
 
 
 @pytest.mark.slow
-def test_the_sample_answers_its_retries(tmp_path):
-    expected = copy_sample(RETRIES / "format-1", tmp_path)
+@pytest.mark.parametrize("name", ["format-1", pytest.param("e4c2cfa9", marks=pytest.mark.extended)])
+def test_the_sample_answers_its_retries(name, tmp_path):
+    expected = copy_sample(RETRIES / name, tmp_path)
 
     with Server(tmp_path, {}, now_ms=expected["stopped_ms"] + 1_000) as server:
         check_retries(server, expected)
+
+
+@pytest.mark.extended
+@needs("pg_ctlcluster")
+@pytest.mark.parametrize("name", ["e4c2cfa9"])
+def test_the_schema_of_a_pair_answers_its_retries(name, tmp_path):
+    expected = copy_sample(RETRIES / name / "postgres", tmp_path)
+
+    with run_postgres() as host:
+        settings = create_settings(host)
+        with psycopg.connect(settings["postgres"]) as connection:
+            connection.execute((tmp_path / "dump.sql").read_bytes())
+        with Server(tmp_path, settings, now_ms=expected["stopped_ms"] + 1_000) as server:
+            check_retries(server, expected)
 
 
 @pytest.mark.extended

@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-import gzip
 import shutil
 from pathlib import Path
 
 import pytest
 
-from cqs.journal import spool
 from cqs.journal.recovery import recover
 from cqs.testing.clock import ManualClock
+from tests.compat.spool_sample import restore_killed
 from tests.unit.journal.test_recovery import check_recovered, folder, read  # noqa: F401
 
 # ruff: noqa: F811
@@ -20,9 +19,7 @@ pytestmark = pytest.mark.parametrize(
 
 
 def test_a_spool_gives_the_events_that_it_gave_then(sample: Path, folder: Path) -> None:
-    [packed] = (sample / "shm").iterdir()
-    (spool.FOLDER / packed.stem).write_bytes(gzip.decompress(packed.read_bytes()))
-    shutil.copytree(sample / "killed", folder)
+    restore_killed(sample, folder)
 
     recover(folder, ManualClock())
 

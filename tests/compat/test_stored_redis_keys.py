@@ -1,0 +1,48 @@
+"""A node goes on with what the nodes of a release have left in Redis (`tests.compat.redis_sample`)."""
+
+import pytest
+
+from cqs.cache import sends
+from cqs.cache.sends import Copy, Stage
+from cqs.invocation import Invocation
+from tests.compat.redis_sample import KEY, build_send, open_sample
+from tests.contract.cache.attempts import attempt
+from tests.contract.cache.bench import of
+from tests.contract.cache.window import begin_top_up, end_top_up, put
+from tests.needs import needs
+
+pytestmark = [pytest.mark.extended, needs("redis-server"), pytest.mark.parametrize("name", ["e4c2cfa9"])]
+
+
+async def test_a_retried_send_finds_the_copies_of_earlier_attempts(name):
+    keys = [*(Invocation(KEY).for_entry(index).key for index in range(3)), KEY[::-1]]
+    async with open_sample(name) as (bench, _):
+        retries = [build_send(bench, 9, Invocation(key, 3)) for key in keys]
+
+        found = await bench.cache.record_sends(bench.shard, sends.encode(bench.shard, retries, Stage.STORED), False)
+
+    assert list(map(sends.decode, found)) == [
+        [Copy(1, 1, Stage.STORED, 0, 0)],
+        [Copy(1, 2, Stage.STORED, 0, 0), Copy(2, 4, Stage.WITHDRAWN, 0, 0, 25)],
+        [],
+        [Copy(1, 3, Stage.STORED, 0, 7)],
+    ]
+
+
+async def test_a_retried_receive_takes_over_the_leases_of_its_first_attempt(name):
+    async with open_sample(name) as (bench, _):
+        again = await bench.take(2, invocations=attempt(2))
+
+        assert [(one.address, one.receive_count) for one in again.received] == [(1, 1), (2, 1)]
+        assert of(await bench.take()) == [3]
+
+
+async def test_a_partial_shard_counts_a_send_that_was_loaded_before_its_put_and_is_drained(name):
+    async with open_sample(name) as (_, partial):
+        await put(partial, 4)
+        (summary,) = await partial.cache.survey([partial.shard])
+
+        assert (summary.window.overflow.start, summary.window.overflow.count) == (5, 1)
+        assert of(await partial.take()) == [1, 2, 3, 4]
+        await end_top_up(partial, await begin_top_up(partial), 5)
+        assert of(await partial.take()) == [5]
