@@ -9,14 +9,18 @@ import os
 import signal
 import threading
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from dataclasses import dataclass
+from functools import partial
+
+from benchmarks import proc
 
 SLICE_S = 0.01
 """A stopped process continues when it has earned this much CPU time. It can save up twice as much."""
 _TICK_S = 0.002
+_LISTING_S = 1.0
 
 
 @dataclass(slots=True)
@@ -38,29 +42,68 @@ def read_cpu_s(pid: int) -> float:
     return time.clock_gettime(~pid << 3 | 2)
 
 
+class ProcessTree:
+    """A process and its descendants, such as PostgreSQL's. Those that begin later are found within _LISTING_S."""
+
+    def __init__(self, root: int) -> None:
+        self._root = root
+        self._pids: list[int] = []
+        self._cpu_s: dict[int, float] = {}
+        self._list_at_s = 0.0
+
+    def read_cpu_s(self) -> float:
+        """Returns their CPU time, with that of members that have ended. Raises OSError if the root is gone."""
+        if time.monotonic() >= self._list_at_s:
+            self._pids, self._list_at_s = [one.pid for one in proc.below(self._root)], time.monotonic() + _LISTING_S
+        for pid in self._pids:
+            with suppress(OSError):
+                self._cpu_s[pid] = read_cpu_s(pid)
+        return read_cpu_s(self._root) + sum(self._cpu_s.values())
+
+    def send_signal(self, number: int) -> None:
+        """Raises OSError if the root is gone."""
+        for pid in self._pids:
+            with suppress(ProcessLookupError):
+                os.kill(pid, number)
+        os.kill(self._root, number)
+
+
 @contextmanager
 def throttled(pids: Sequence[int], share: float) -> Iterator[None]:
     """Each process gets at most `share` of a core, and runs freely afterwards. Raises OSError at the end if one is
     gone."""
+    with ExitStack() as stack:
+        for pid in pids:
+            stack.enter_context(_limited(partial(read_cpu_s, pid), partial(os.kill, pid), share))
+        yield
+
+
+def throttled_tree(root: int, share: float) -> AbstractContextManager[None]:
+    """As `throttled`, with one share for a process and all its descendants."""
+    tree = ProcessTree(root)
+    return _limited(tree.read_cpu_s, tree.send_signal, share)
+
+
+@contextmanager
+def _limited(read: Callable[[], float], send: Callable[[int], None], share: float) -> Iterator[None]:
     is_over = threading.Event()
-    with ThreadPoolExecutor(len(pids)) as pool:
-        limits = [pool.submit(_limit, pid, share, is_over) for pid in pids]
+    with ThreadPoolExecutor(1) as pool:
+        limit = pool.submit(_limit, read, send, share, is_over)
         try:
             yield
         finally:
             is_over.set()
-    for limit in limits:
-        limit.result()
+    limit.result()
 
 
-def _limit(pid: int, share: float, is_over: threading.Event) -> None:
-    allowance, at_s, cpu_s = Allowance(share), time.monotonic(), read_cpu_s(pid)
+def _limit(read: Callable[[], float], send: Callable[[int], None], share: float, is_over: threading.Event) -> None:
+    allowance, at_s, cpu_s = Allowance(share), time.monotonic(), read()
     try:
         while not is_over.wait(_TICK_S if allowance.may_run else (SLICE_S - allowance.left_s) / share):
             was_running, before_s, used_s = allowance.may_run, at_s, cpu_s
-            at_s, cpu_s = time.monotonic(), read_cpu_s(pid)
+            at_s, cpu_s = time.monotonic(), read()
             allowance.charge(at_s - before_s, cpu_s - used_s)
             if allowance.may_run != was_running:
-                os.kill(pid, signal.SIGCONT if allowance.may_run else signal.SIGSTOP)
+                send(signal.SIGCONT if allowance.may_run else signal.SIGSTOP)
     finally:
-        os.kill(pid, signal.SIGCONT)
+        send(signal.SIGCONT)

@@ -1,12 +1,17 @@
 """The benchmark of 1, 2 and 4 nodes: its share of a core, its ratios, and that its load reaches every node."""
 
+import os
 import re
+import signal
+import subprocess
+import sys
+import time
 from urllib.request import urlopen
 
 import pytest
 
 from benchmarks import scaling
-from benchmarks.throttle import SLICE_S, Allowance
+from benchmarks.throttle import SLICE_S, Allowance, ProcessTree, throttled_tree
 from deploy.cluster.ring import Ring
 
 
@@ -48,3 +53,20 @@ def test_every_node_is_asked_for_a_queue_with_several_shards():
             with urlopen(f"{node.endpoint}/metrics", timeout=30) as answer:
                 assert re.search(r'_count\{call="find_ready"\} [1-9]', answer.read().decode())
     assert figures["messages/s"] > 0
+
+
+@pytest.mark.slow
+def test_a_process_and_its_children_share_one_allowance():
+    spin = "import os; os.fork(); os.fork(); print(flush=True); sum(range(10**9))"
+    with subprocess.Popen([sys.executable, "-c", spin], stdout=subprocess.PIPE, start_new_session=True) as root:
+        try:
+            assert root.stdout.read(4) == b"\n" * 4
+            tree = ProcessTree(root.pid)
+            with throttled_tree(root.pid, 0.1):
+                before_s = tree.read_cpu_s()
+                time.sleep(2)
+                used_s = tree.read_cpu_s() - before_s
+        finally:
+            os.killpg(root.pid, signal.SIGKILL)
+
+    assert 0 < used_s < 0.6

@@ -1,0 +1,265 @@
+"""Drills of what is delivered while the store is slow or senders flood it, with clients that do not slow down.
+
+    pytest tests/drills/test_delivery.py -s -k "TestCluster and flood"
+
+They compare rates within one run, and `-s` shows those for every five seconds. The drills of a class share their
+servers, so a collapse in one may fail the next. A throttle is a share of the CPU that the store has just taken for the
+same load.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Coroutine, Iterator, Sequence
+from dataclasses import dataclass
+from functools import wraps
+from pathlib import Path
+
+import pytest
+import uvloop
+
+from benchmarks import proc
+from benchmarks.scheduled_load import Outcome, ScheduledLoad, Span, Workload
+from benchmarks.throttle import ProcessTree, throttled_tree
+from deploy.cluster.api_node import ApiNode
+from deploy.cluster.cluster import Cluster, Share
+from deploy.cluster.ports import free_ports
+from deploy.pair.pair import Pair
+from tests import launcher
+from tests.needs import needs
+
+pytestmark = pytest.mark.extended
+
+RATE, FIFO_RATE, QUIET_RATE = 300, 100, 10
+FLOOD_RATE = 100_000
+"""More than any server takes, so that all of a load's 1,000 connections are busy."""
+STEP_S = 5
+SETTLE_S, MEASURE_S, RECOVERY_S, COLD_S, DRAIN_S_MAX = 3, 5, 10, 40, 120
+WARM_UP_S = 30
+"""Until Cassandra's JVM has compiled its busy code, which would otherwise count as the cost of a load."""
+
+FULL = 0.95
+FIFO_SHARE_MIN = 0.25
+SHARE_MIN = 0.05
+"""Of the offered messages: below it, delivery does not count as going on."""
+UNKNOWN_SHARE_MAX = 0.01
+"""Of all attempts, those that may fail with an unknown outcome."""
+
+
+@dataclass(frozen=True)
+class Deployment:
+    """Running servers. `store_pid` is throttled with its descendants. `stress_s`: how long a throttle or a flood lasts.
+    `flood_share_min`: the messages that are delivered in a flood, for each that is sent."""
+
+    nodes: Sequence[ApiNode]
+    endpoints: Sequence[str]
+    store_pid: int
+    stress_s: float = 20
+    flood_share_min: float = 0.2
+
+
+def on_uvloop(drill: Callable[..., Coroutine[object, object, None]]) -> Callable[..., None]:
+    """Runs the test on uvloop, which leaves more CPU to the servers than pytest's loop."""
+
+    @wraps(drill)
+    def run(*arguments: object, **fixtures: object) -> None:
+        uvloop.run(drill(*arguments, **fixtures))
+
+    return run
+
+
+def show(title: str, load: ScheduledLoad, span: Span) -> Span:
+    """Prints the span and its steps, and returns it."""
+    print(f"\n{title}, {span}")
+    steps = load.split(span, STEP_S)
+    for step in steps if len(steps) > 1 else ():
+        print(f"  {step.end_s - span.start_s:3.0f} s, {step}")
+    return span
+
+
+async def measure_usual(deployment: Deployment, load: ScheduledLoad, rate: float) -> tuple[Span, float]:
+    """Returns the figures of the undisturbed load, and the cores that the store takes for it."""
+    await load.run(SETTLE_S, rate)
+    store = ProcessTree(deployment.store_pid)
+    before_s = store.read_cpu_s()
+    usual = await load.run(MEASURE_S)
+    cores = (store.read_cpu_s() - before_s) / usual.seconds
+    return show(f"before, with {cores:.3f} cores in the store", load, usual), cores
+
+
+async def throttle(deployment: Deployment, load: ScheduledLoad, rate: float, share: float) -> Span:
+    """Runs the load, and then gives the store that share of the CPU that it took. Returns the throttled time."""
+    usual, cores = await measure_usual(deployment, load, rate)
+    assert usual.delivered >= FULL * usual.offered, "the load is too high even without a throttle"
+    with throttled_tree(deployment.store_pid, share * cores):
+        span = await load.run(deployment.stress_s)
+    return show(f"throttled to {share * cores:.3f} cores", load, span)
+
+
+async def recover(load: ScheduledLoad, rate: float) -> Span:
+    """Returns the step that follows RECOVERY_S."""
+    show("recovering", load, await load.run(RECOVERY_S, rate))
+    return show("afterwards", load, await load.run(STEP_S))
+
+
+async def drain(load: ScheduledLoad) -> Outcome:
+    start_s, outcome = time.monotonic(), await load.drain(DRAIN_S_MAX)
+    print(f"\nafter a drain of {time.monotonic() - start_s:.0f} s: {outcome}")
+    return outcome
+
+
+def check_safety(nodes: Sequence[ApiNode], *outcomes: Outcome) -> None:
+    for node in nodes:
+        assert node.exit_code is None, node.end_of_log()
+        launcher.check_log(node.read_log())
+    for outcome in outcomes:
+        assert outcome.acknowledged and not outcome.missing and not outcome.out_of_order, outcome
+
+
+def check_full_rate(span: Span) -> None:
+    """Sends are judged too, since a backlog could supply the deliveries."""
+    assert min(span.sent, span.delivered) >= FULL * span.offered and not span.failed, f"not the full rate: {span}"
+
+
+def check_steps(load: ScheduledLoad, span: Span, rate_min: float) -> None:
+    rates = [round(step.delivered / step.seconds, 1) for step in load.split(span, STEP_S)]
+    assert min(rates) >= rate_min, f"delivered a second, in steps of {STEP_S} s: {rates}"
+
+
+def check_throttled(load: ScheduledLoad, span: Span) -> None:
+    """The first step is left out of the rate, since the number of messages under way grows in it, once. No call may
+    fail from the throttle's start until now."""
+    check_full_rate(load.summarize(span.start_s + STEP_S, span.end_s))
+    since = load.summarize(span.start_s, time.monotonic())
+    assert not since.failed and not since.skipped, str(since)
+
+
+class Drills:
+    """The drills of every deployment. The one with hundreds of queues is the last, since those stay."""
+
+    @on_uvloop
+    async def test_standard_queues_deliver_all_with_a_third_of_the_cpu(self, deployment, seed):
+        async with ScheduledLoad(deployment.endpoints, Workload(), seed) as load:
+            span = await throttle(deployment, load, RATE, 1 / 3)
+            after, outcome = await recover(load, RATE), await drain(load)
+
+        check_safety(deployment.nodes, outcome)
+        check_throttled(load, span)
+        check_full_rate(after)
+
+    @on_uvloop
+    async def test_fifo_queues_go_on_delivering_with_a_third_of_the_cpu(self, deployment, seed):
+        async with ScheduledLoad(deployment.endpoints, Workload(groups=50), seed) as load:
+            span = await throttle(deployment, load, FIFO_RATE, 1 / 3)
+            after, outcome = await recover(load, FIFO_RATE), await drain(load)
+
+        check_safety(deployment.nodes, outcome)
+        check_steps(load, span, FIFO_SHARE_MIN * FIFO_RATE)
+        check_full_rate(after)
+
+    @on_uvloop
+    async def test_a_topic_delivers_every_copy_with_a_third_of_the_cpu(self, deployment, seed):
+        async with ScheduledLoad(deployment.endpoints, Workload(queues=5, has_topic=True), seed) as load:
+            span = await throttle(deployment, load, RATE, 1 / 3)
+            outcome = await drain(load)
+
+        check_safety(deployment.nodes, outcome)
+        check_throttled(load, span)
+
+    @on_uvloop
+    async def test_consumers_and_a_quiet_queue_keep_their_share_in_a_flood(self, deployment, seed):
+        async with (
+            ScheduledLoad(deployment.endpoints, Workload(), seed) as load,
+            ScheduledLoad(deployment.endpoints, Workload(queues=1, consumers=2), seed) as quiet,
+        ):
+            quiet.rate = QUIET_RATE
+            await measure_usual(deployment, load, RATE)
+            flood = show("flood", load, await load.run(deployment.stress_s, FLOOD_RATE))
+            show("the quiet queue", quiet, quiet.summarize(flood.start_s, flood.end_s))
+            after, outcomes = await recover(load, RATE), [await drain(quiet), await drain(load)]
+
+        check_safety(deployment.nodes, *outcomes)
+        assert flood.skipped, "that was no flood: raise FLOOD_RATE"
+        assert flood.delivered >= deployment.flood_share_min * flood.sent, str(flood)
+        check_steps(load, flood, RATE)  # Refusing nearly all sends would keep that share too.
+        check_steps(quiet, flood, QUIET_RATE / 2)
+        assert not quiet.summarize(flood.start_s, after.end_s).failed
+        check_full_rate(after)
+
+    @on_uvloop
+    async def test_thin_queues_go_on_delivering_and_are_refused_with_429(self, deployment, seed):
+        """Each queue gets a message a second, so a queue's batches can't grow."""
+        async with ScheduledLoad(deployment.endpoints, Workload(queues=RATE, consumers=1), seed) as load:
+            span = await throttle(deployment, load, RATE, 1 / 5)
+            outcome = await drain(load)
+
+        check_safety(deployment.nodes, outcome)
+        check_steps(load, span, SHARE_MIN * RATE)
+        others = {error: count for error, count in span.errors.items() if not error.is_throttling}
+        assert {error.status for error in others} <= {200, 503}, others
+        assert sum(others.values()) <= UNKNOWN_SHARE_MAX * span.attempts, others
+
+
+@needs("redis-server", "java", "mvn")
+class TestCluster(Drills):
+    """Two API nodes, two Redis servers and one Cassandra node."""
+
+    @pytest.fixture(scope="class")
+    @classmethod
+    def deployment(cls) -> Iterator[Deployment]:
+        async def warm_up(endpoints: Sequence[str]) -> None:
+            async with (
+                ScheduledLoad(endpoints, Workload()) as load,
+                ScheduledLoad(endpoints, Workload(queues=2, groups=50)) as fifo,
+            ):
+                fifo.rate = FIFO_RATE / 5
+                await load.run(STEP_S, RATE / 3)
+                await load.run(WARM_UP_S - STEP_S, RATE)
+                await fifo.drain(DRAIN_S_MAX)
+                await load.drain(DRAIN_S_MAX)
+
+        with Cluster({"dc1": Share(cassandra=1, redis=2, api=2)}) as cluster:
+            endpoints = [node.endpoint for node in cluster.apis]
+            uvloop.run(warm_up(endpoints))
+            yield Deployment(cluster.apis, endpoints, cluster.ring.nodes[0].pid, stress_s=25, flood_share_min=0.5)
+
+
+class TestOneServer(Drills):
+    """The process that writes to SQLite is throttled."""
+
+    @pytest.fixture(scope="class")
+    @classmethod
+    def deployment(cls, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Deployment]:
+        node = ApiNode("server", tmp_path_factory.mktemp("server"), *free_ports(["127.0.0.1"], 1), [])
+        try:
+            node.start()
+            commands = {one.pid: Path(f"/proc/{one.pid}/cmdline").read_text() for one in proc.below(node.pid)}
+            (writer,) = (pid for pid, command in commands.items() if "cqs.store.sqlite.writing" in command)
+            yield Deployment([node], [node.endpoint], writer)
+        finally:
+            node.stop()
+
+
+@needs("pg_ctlcluster", "/usr/sbin/haproxy")
+class TestPair(Drills):
+    """As `make pair` builds it, behind HAProxy. PostgreSQL's primary is throttled."""
+
+    @pytest.fixture(scope="class")
+    @classmethod
+    def deployment(cls) -> Iterator[Deployment]:
+        with Pair() as pair:
+            yield Deployment(pair.servers, [pair.balancer.endpoint], pair.database.primary.pid)
+
+
+@needs("redis-server", "java", "mvn")
+def test_a_fresh_ring_of_three_delivers_from_its_first_second(seed):
+    """The cluster of `make cluster`, whose JVMs have compiled nothing yet."""
+
+    async def run(endpoints: Sequence[str]) -> tuple[ScheduledLoad, Span, Outcome]:
+        async with ScheduledLoad(endpoints, Workload(), seed) as load:
+            return load, show("fresh", load, await load.run(COLD_S, RATE)), await drain(load)
+
+    with Cluster() as cluster:
+        load, span, outcome = uvloop.run(run([node.endpoint for node in cluster.apis]))
+        check_safety(cluster.apis, outcome)
+    check_steps(load, span, SHARE_MIN * RATE)
