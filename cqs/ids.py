@@ -17,7 +17,7 @@ from __future__ import annotations
 
 import random
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Hashable, Iterable, Sequence
 from functools import lru_cache
 from itertools import pairwise
 from typing import TYPE_CHECKING
@@ -28,14 +28,14 @@ if TYPE_CHECKING:
 COUNTER_BITS, ROW_BITS, INCARNATION_BITS = 20, 10, 50
 END = 1 << 122
 """A number above every address."""
-ROW_MS = 8
-"""How long a process keeps a random row: about the time of a commit in a cluster. Receivers without a cache to
-coordinate them collide where a short queue fills few rows: with 100 ms, 3.4 % of the messages were duplicated without
-Redis; with 8 ms, 1.1 %."""
-COMMON_ROW_MS = 128
-"""How long all processes send to the same row, called the common row, before they move to the next. Messages that are
-received together were sent at about the same time, through any node; in one row, deleting them is one write instead of
-one each."""
+ROW_MS = 2_048
+"""How long all processes send to the same row before they move to the next. Only writes to one row can share a request,
+so this is how far the batches of a slow store can grow. Messages that are received together were sent at about the same
+time, through any node, and are deleted in one request too."""
+ROW_MESSAGES, BUSY_ROW_MS = 256, 128
+"""A queue that has sent so many messages to its row moves on sooner, at the next multiple of BUSY_ROW_MS. Its batches
+are full by then, and a read of the row would have to pass too many tombstones."""
+_ROW_STRIDE = 7
 _TAIL_BITS = ROW_BITS + INCARNATION_BITS
 _MS_SHIFT = COUNTER_BITS + _TAIL_BITS
 _TAIL_MASK = (1 << _TAIL_BITS) - 1
@@ -157,36 +157,38 @@ class Addresses:
 
     def __init__(self, clock: Clock, rng: random.Random) -> None:
         self._clock = clock
-        self._rng = rng
         self._incarnation = rng.getrandbits(INCARNATION_BITS)
         self._key = 0
-        self._row_seed = self._row_end = 0
+        self._period = 0
+        self._stays: dict[Hashable, tuple[int, int]] = {}
+        """By queue, the step of this period at which its row was chosen, and the messages sent to it since."""
 
     def next(self, rows: int = 1) -> int:
-        """Returns a new address, above every earlier one. All addresses within ROW_MS share a random row below `rows`,
-        so that a group of sends becomes one write to one partition."""
-        key = self._clock.now_ms() << COUNTER_BITS
-        if key > self._key:
-            if key >= self._row_end:
-                self._row_end = key + (ROW_MS << COUNTER_BITS)
-                self._row_seed = self._rng.getrandbits(ROW_BITS)
-            self._key = key
-        else:
-            self._key += 1
-        return self._key << _TAIL_BITS | (self._row_seed % rows) << INCARNATION_BITS | self._incarnation
+        """Returns a new address, above every earlier one, in a row below `rows`."""
+        return self.take(1, rows)[0]
 
-    def take(self, count: int, rows: int = 1, *, is_common: bool = False) -> list[int]:
-        """Returns `count` new consecutive addresses in one row, and at least one. With `is_common`, the row is not
-        random, but the one that every process uses at this time; the rows take turns."""
-        address = self.next(rows)
-        if is_common:
-            address += (ms_of(address) // COMMON_ROW_MS % rows - row_of(address)) << INCARNATION_BITS
+    def take(self, count: int, rows: int = 1, queue: Hashable = None, senders: int = 1) -> list[int]:
+        """Returns `count` new consecutive addresses in one row, and at least one. `senders` is the number of processes
+        that may be sending to the queue."""
+        key = max(self._clock.now_ms() << COUNTER_BITS, self._key + 1)
+        row = self._choose_row(key >> COUNTER_BITS, queue, count * senders) % rows if rows > 1 else 0
+        address = key << _TAIL_BITS | row << INCARNATION_BITS | self._incarnation
         addresses = [address]
         while len(addresses) < count:
             address += _STEP
             addresses.append(address)
-        self._key += count - 1
+        self._key = key + len(addresses) - 1
         return addresses
+
+    def _choose_row(self, now_ms: int, queue: Hashable, count: int) -> int:
+        period, into_ms = divmod(now_ms, ROW_MS)
+        if period != self._period:
+            self._period, self._stays = period, {}
+        step, sent = self._stays.get(queue, (0, 0))
+        if sent >= ROW_MESSAGES and into_ms // BUSY_ROW_MS > step:
+            step, sent = into_ms // BUSY_ROW_MS, 0
+        self._stays[queue] = step, sent + count
+        return period + _ROW_STRIDE * step
 
     def raise_above(self, address: int) -> None:
         """Makes all later addresses higher than this one (the highest address in the store, at startup)."""

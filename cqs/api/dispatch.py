@@ -53,6 +53,7 @@ from cqs.errors import (
     RequestThrottled,
     ServiceUnavailable,
     SqsError,
+    StoreBehind,
     StoreUnavailable,
 )
 from cqs.identity import Caller, Role
@@ -310,8 +311,7 @@ class Dispatcher:
         if self._successor is None:
             return False
         if isinstance(error, StoreUnavailable | Deposed | KeysOutdated):
-            is_undone = not action or ACTIONS[action].effect in ("read", "atomic")
-            return is_undone and bool(self._successor.explain_refusal(self))
+            return (not action or _is_all_or_nothing(action)) and bool(self._successor.explain_refusal(self))
         return isinstance(error, NotServing)
 
     def reject(self, error: Exception, request: Request, took_ns: int = 0, caller: Caller | None = None) -> Reply:
@@ -347,6 +347,8 @@ class Dispatcher:
         self, family: Family, codec: Codec, error: Exception, request_id: str, action: str
     ) -> tuple[str, Reply]:
         """Returns the error's code, and the reply to the client."""
+        if isinstance(error, StoreBehind) and _is_all_or_nothing(action):
+            error = Overloaded()
         if isinstance(error, SqsError):
             entry, text = family.to_error(error)
         else:
@@ -375,6 +377,11 @@ class Dispatcher:
 
     def _with_cors(self, reply: Reply, head: Head) -> Reply:
         return msgspec.structs.replace(reply, headers=reply.headers + self.origins.cors_headers(head))
+
+
+def _is_all_or_nothing(action: str) -> bool:
+    """Returns whether a call of this action has had no effect if it ends with StoreUnavailable."""
+    return action in ACTIONS and ACTIONS[action].effect in ("read", "atomic")
 
 
 def _redact(error: Exception, request: Request, head: Head) -> Exception:

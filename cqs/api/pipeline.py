@@ -11,7 +11,7 @@ group, and a call has no coroutine and no future of its own.
 
 Only writes that need nothing but a local commit join those of other groups. Any other group runs by itself as one
 batch, since it may wait or fail for reasons of its own. In a cluster every group does, so a queue whose Redis server or
-partition is slow holds up no other. On a busy node, sends also wait for those of later iterations (`commit_delay`).
+partition is slow holds up no other.
 
 The checks and rules are those of the dispatcher and the actions. The dispatcher takes over a group that breaks a rule
 or must wait, and a receive that finds nothing. On one server, a long poll first waits here for a moment (`parking`). So
@@ -39,7 +39,6 @@ from cqs.api import parking
 from cqs.api.actions import batches, messages, parameters
 from cqs.api.actions.message_attributes import TRACE_ID, find_trace_header
 from cqs.api.admission import weigh_entries
-from cqs.api.commit_delay import CommitDelay
 from cqs.api.context import get_queue
 from cqs.api.dispatch import Dispatcher, log_request
 from cqs.api.families import SQS
@@ -137,8 +136,6 @@ class Pipeline:
         self._groups: list[_Group] = []
         self._newest: dict[tuple[str, int, str | bytes], _Group] = {}
         self._count = 0
-        self._commit_delay = None if self._engine.cluster.is_standalone else CommitDelay(loop.time)
-        self._delayed: dict[tuple[str, int, int], _Group] = {}
         self._parking: Parking[_Call] = Parking(self._engine.waiters, loop, self._resume)
 
     def offer(self, connection: Connection, request: Request, head: Head) -> bool:
@@ -181,9 +178,9 @@ class Pipeline:
 
     def _flush(self) -> None:
         groups, self._groups, self._newest, self._count = self._groups, [], {}, 0
-        self._serve(groups, perf_counter_ns(), self._commit_delay)
+        self._serve(groups, perf_counter_ns())
 
-    def _serve(self, groups: list[_Group], started_ns: int, delay: CommitDelay | None) -> None:
+    def _serve(self, groups: list[_Group], started_ns: int) -> None:
         """Authorizes and starts each group, and joins the writes that can share a commit."""
         sends: list[_Write] = []
         fifo_sends: list[_Write] = []
@@ -201,7 +198,7 @@ class Pipeline:
                     serving = self._prepare_receives(group, queue, permit, started_ns)
                 elif operation.name not in _SENDS:
                     serving = self._prepare_deletes(group, queue, deletes, started_ns)
-                elif delay is None or not self._delay(group, queue, delay.get_s(queue.uid), started_ns):
+                else:
                     if queue.pool is not None and len(group.calls) > 1:
                         groups += _split_off_keyed(group)
                     elif queue.settings.is_fifo and not engine.cluster.is_standalone:
@@ -216,33 +213,6 @@ class Pipeline:
         for writes, act in ((sends, self._send), (fifo_sends, self._send), (deletes, self._delete)):
             if writes:
                 self._start(self._commit(writes, act(writes), started_ns), [write.group for write in writes])
-
-    def _delay(self, group: _Group, queue: Queue, delay_s: float, started_ns: int) -> bool:
-        """Returns whether these sends are served later: with those that wait already, or after `delay_s`."""
-        key = group.operation.name, id(group.caller), queue.uid
-        waiting = self._delayed.get(key)
-        if waiting is None and delay_s and len(group.calls) < group.calls_max:
-            self._delayed[key] = group
-            self._start(self._serve_later(key, delay_s, started_ns), [group])
-        elif waiting is not None and len(waiting.calls) + len(group.calls) <= group.calls_max:
-            for call in group.calls:
-                call.connection.run = waiting.calls[0].connection.run
-            waiting.calls += group.calls
-        else:
-            return False
-        return True
-
-    async def _serve_later(self, key: tuple[str, int, int], delay_s: float, started_ns: int) -> None:
-        try:
-            await asyncio.sleep(delay_s)
-        finally:
-            group = self._delayed.pop(key)
-        self._serve([group], started_ns, None)
-
-    def _commit_alone(self, write: _Write, queue: Queue, acting: Awaitable[list[_Output]], started_ns: int) -> _Serving:
-        if self._commit_delay is not None:
-            acting = self._commit_delay.observe(queue.uid, acting)
-        return self._commit([write], acting, started_ns)
 
     def _start(self, serving: _Serving, groups: Sequence[_Group]) -> None:
         run = run_eagerly(serving, self._loop)
@@ -351,7 +321,7 @@ class Pipeline:
             raise _NotJoinable
         write = _Write(group, (queue, group.caller.sender_id, inputs), permit)
         if not is_joinable:
-            return self._commit_alone(write, queue, self._send([write]), started_ns)
+            return self._commit([write], self._send([write]), started_ns)
         joined.append(write)
         return None
 
@@ -369,7 +339,7 @@ class Pipeline:
                 consumers.count(queue, group.operation.name, len(call.given.entries) if group.is_batch else 1)
         write = _Write(group, part)
         if not self._engine.tuning.is_local:
-            return self._commit_alone(write, queue, self._delete([write]), started_ns)
+            return self._commit([write], self._delete([write]), started_ns)
         joined.append(write)
         return None
 
@@ -442,7 +412,7 @@ class Pipeline:
                 replies.append(Reply(200, [(REQUEST_ID, next(request_ids)), CONTENT_TYPE_FIELD], body, release))
         except Exception as error:
             self._answer(group, replies, started_ns)
-            self._reject(group, messages.to_receive_error(error, options), started_ns)
+            self._reject(group, error, started_ns)
             return
         finally:
             permit.resize(0)

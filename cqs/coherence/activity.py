@@ -35,6 +35,7 @@ from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.features import ACTIVITY_MARKS
 from cqs.queue import Queue
 from cqs.store.coordination import PERIOD_MS
+from cqs.util.coalescer import SerialCoalescer
 from cqs.util.failures import isolate
 from cqs.util.loops import Loop
 
@@ -57,6 +58,7 @@ class Activity(Mechanism):
         """The active queues just before each of the last two reads, the earlier set first."""
         self._retry_s = self._complete_s = float("-inf")
         self._has_polled = False
+        self._writes = SerialCoalescer()
 
     def __contains__(self, queue: Queue) -> bool:
         """Returns whether the queue is active: it may hold messages, as far as this node knows."""
@@ -89,16 +91,22 @@ class Activity(Mechanism):
             if not (self._is_shared and self._is_renewal_due(storage_id)):
                 return
             period += 1
-        if self.clock.monotonic_s() >= self._retry_s:
+        if self.cluster.is_standalone:
+            self._own[storage_id] = period
+        else:
+            await self._writes.call(storage_id, [period], lambda periods: self._write(storage_id, max(periods)))
+        self._marked.add(storage_id)
+        self._active.add(storage_id)
+
+    async def _write(self, storage_id: int, period: int) -> None:
+        """Writes the mark, unless a concurrent send has done so, or failed to."""
+        if self._own.get(storage_id) != period and self.clock.monotonic_s() >= self._retry_s:
             try:
-                if not self.cluster.is_standalone:
-                    await self.cluster.coordination.mark_active(storage_id, period)
+                await self.cluster.coordination.mark_active(storage_id, period)
                 self._own[storage_id] = period
             except (StoreUnavailable, OutcomeUnknown) as error:
                 self._retry_s = self.clock.monotonic_s() + RETRY_S
                 _log.warning("mark_postponed", reason=str(error))
-        self._marked.add(storage_id)
-        self._active.add(storage_id)
 
     @property
     def _is_shared(self) -> bool:

@@ -50,6 +50,7 @@ from cqs.sharding.shard import Shard, shard_of
 from cqs.store.coordination import Announcement
 from cqs.store.interface import Unreadable
 from cqs.util.aio import run_concurrently
+from cqs.util.coalescer import SerialCoalescer
 from cqs.util.token_bucket import TokenBuckets
 
 CHANGING, CHANGED, GONE = "queue changing", "queue", "queue gone"
@@ -76,6 +77,7 @@ class RegistrySync(Mechanism):
     def __post_init__(self) -> None:
         super().__post_init__()
         self._lookups = TokenBuckets(LOOKUPS_A_SECOND, LOOKUPS_BURST)
+        self._reads = SerialCoalescer()
         self._synced_s = float("-inf")
         """When the last read of announcements began that has been applied, by the monotonic clock."""
         self._read_s: dict[QueueName, float] = {}
@@ -110,8 +112,10 @@ class RegistrySync(Mechanism):
 
     async def read_current(self, key: QueueName) -> Queue | None:
         """Returns the queue of that name as it is now, even if another node changed, purged or deleted it a moment
-        ago."""
-        return self.registry.get(key) if self.cluster.is_standalone else await self._refresh(key)
+        ago. Concurrent calls share a read."""
+        if not self.cluster.is_standalone:
+            await self._reads.call(key, (), lambda _: self._refresh(key))
+        return self.registry.get(key)
 
     async def reread(self, queue: Queue) -> Queue:
         """Returns the same shard, as the queue is now. Raises QueueDoesNotExist if it is gone, also if its name is

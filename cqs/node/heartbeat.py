@@ -59,7 +59,9 @@ class _Turns:
         period_s = (HEARTBEAT_MS if is_calm else UNSETTLED_MS) / 1_000
         return Sleep(max(0, period_s - (engine.clock.monotonic_s() - began_s)))
 
-    async def work(self) -> None:
+    async def work(self) -> Sleep:
+        """Keeps its pace on a slow store too. Once the announcements are late, sends read their queues instead."""
+        began_s = self._engine.clock.monotonic_s()
         try:
             await work(self._engine)
             self._is_work_failing = False
@@ -68,6 +70,7 @@ class _Turns:
             if not (self._is_work_failing or self._engine.cluster.membership.store_problem):
                 _log.warning("cluster_work_postponed", reason=reason)
             self._is_work_failing = True
+        return Sleep(max(0, began_s + HEARTBEAT_MS / 1_000 - self._engine.clock.monotonic_s()))
 
 
 async def step(engine: Engine) -> None:

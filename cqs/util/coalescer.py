@@ -4,13 +4,17 @@
     call b ── joins a ───────────────────────────────────────────┼──► b
     call c ── joins a ───────────────────────────────────────────┴──► c
 
-No call waits for a timer or for an earlier run. The busier the loop is, the more calls arrive in one iteration.
+No call waits for a timer. The busier the loop is, the more calls arrive in one iteration. A `SerialCoalescer` joins the
+calls that arrive during the run before, so the slower the work is, the fewer runs there are.
 """
 
 from __future__ import annotations
 
 import asyncio
+import math
+from collections import deque
 from collections.abc import Awaitable, Callable, Hashable, Sequence
+from contextlib import suppress
 from typing import Any, TypeVar
 
 from cqs.util.eager import Run, run_eagerly
@@ -20,6 +24,7 @@ BYTES_MAX = 1 << 20
 
 Item = TypeVar("Item")
 Result = TypeVar("Result")
+_Work = Callable[[Sequence[Any]], Awaitable[object]]
 
 
 class Coalescer:
@@ -58,12 +63,48 @@ class Coalescer:
             start, waiter = 0, loop.create_future()
             group.waiters.insert(0, waiter)
             group.run = run_eagerly(group.answer(run), loop)
-        try:
-            return await waiter, start
-        except asyncio.CancelledError:
-            if group.run is not None and group.is_abandoned():
-                group.run.cancel()
-            raise
+        return await group.wait(waiter), start
+
+
+class SerialCoalescer:
+    """Runs one batch at a time for each key, and joins the calls that arrive meanwhile into the next. A call's run
+    never begins before the call, so a shared read is as recent as one of its own. It belongs to one event loop."""
+
+    def __init__(self, items_max: float = math.inf) -> None:
+        self._items_max = items_max
+        self._lines: dict[Hashable, deque[tuple[_Group, _Work]]] = {}
+        """The groups of each key. The first is running."""
+
+    async def call(
+        self, key: Hashable, items: Sequence[Item], run: Callable[[Sequence[Item]], Awaitable[Result]]
+    ) -> tuple[Result, int]:
+        """Has the contract of `Coalescer.call`. `run` must not make a call with the same key."""
+        line, waiter = self._lines.setdefault(key, deque()), asyncio.get_running_loop().create_future()
+        if len(line) < 2 or len(line[-1][0].items) + len(items) > self._items_max:
+            line.append((_Group([], 0), run))
+        group = line[-1][0]
+        start = len(group.items)
+        group.items.extend(items)
+        group.waiters.append(waiter)
+        if len(line) == 1:
+            self._start(key)
+        return await group.wait(waiter), start
+
+    def _start(self, key: Hashable) -> None:
+        line = self._lines[key]
+        while line and line[0][0].is_abandoned():
+            line.popleft()
+        if line:
+            group, run = line[0]
+            group.run = run_eagerly(self._answer(key, group, run), asyncio.get_running_loop())
+        else:
+            del self._lines[key]
+
+    async def _answer(self, key: Hashable, group: _Group, run: _Work) -> None:
+        with suppress(asyncio.CancelledError):
+            await group.answer(run)
+        self._lines[key].popleft()
+        self._start(key)
 
 
 class _Group:
@@ -80,7 +121,16 @@ class _Group:
     def is_abandoned(self) -> bool:
         return all(waiter.cancelled() for waiter in self.waiters)
 
-    async def answer(self, run: Callable[[Sequence[Any]], Awaitable[object]]) -> None:
+    async def wait(self, waiter: asyncio.Future[Any]) -> Any:
+        """Returns the run's result. The last call that is cancelled cancels the run."""
+        try:
+            return await waiter
+        except asyncio.CancelledError:
+            if self.run is not None and self.is_abandoned():
+                self.run.cancel()
+            raise
+
+    async def answer(self, run: _Work) -> None:
         """Runs the items, and leaves no call waiting."""
         try:
             result = await run(self.items)

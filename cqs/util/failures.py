@@ -40,10 +40,12 @@ _log = structlog.get_logger("cqs.background")
 
 class Work(NamedTuple):
     """A kind of background work. `name` is for the log. `effect` is a sentence that tells a user what does not happen
-    while the work fails. Neither names a queue."""
+    while the work fails. Neither names a queue. The work `is_urgent` if receives wait for it, so that a busy store must
+    not put it last."""
 
     name: str
     effect: str
+    is_urgent: bool = False
 
 
 class Trouble(NamedTuple):
@@ -207,9 +209,9 @@ def track(run: Run) -> Iterator[Run]:
             _run.set(outer)
 
 
-def is_in_background() -> bool:
-    """Returns whether the current task is background work, for which no client waits."""
-    return _run.get() is not None
+def find_work() -> Work | None:
+    """Returns the background work that the current task does, or None if it serves a call."""
+    return run.work if (run := _run.get()) else None
 
 
 def find_cause(error: Exception) -> str:

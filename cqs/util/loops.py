@@ -76,6 +76,8 @@ class Loop:
     """Ends a pause early, but not the one after a failure. It is cleared before each step."""
     subject: Subject = ""
     """Tells several loops of one name apart."""
+    is_urgent: bool = False
+    """Whether receives wait for it."""
     event: str = ""
     """The log event for a failure, if the loop has its own."""
     on_stop: Callable[[], Awaitable[None] | None] | None = None
@@ -88,7 +90,7 @@ class Loop:
     async def run(self) -> None:
         """Runs the loop until it is cancelled or DONE."""
         retry_s = max(RETRY_S, 2 * self.period_s)
-        run = Run(find_failures(), Work(self.name, self.effect), self.subject, retry_s, self.step_s_max)
+        run = Run(find_failures(), Work(self.name, self.effect, self.is_urgent), self.subject, retry_s, self.step_s_max)
         try:
             with track(run):
                 await _Supervisor(self, run).supervise()

@@ -20,7 +20,7 @@ from cqs.api.actions.message_attributes import (
 from cqs.api.context import Context
 from cqs.api.invocations import ATTEMPTS, identify_messages, identify_receives, parse_attempt
 from cqs.api.request import HELD, read_held_ms
-from cqs.errors import Overloaded, StoreBehind
+from cqs.errors import StoreBehind, StoreUnavailable
 from cqs.identity import Caller
 from cqs.invocation import Invocation
 from cqs.limits import REQUIRE_LEASE
@@ -107,7 +107,9 @@ async def receive_message(
     try:
         deliveries = await receive.receive(context.engine, queue, options, is_still_wanted, context.client.when_gone)
     except StoreBehind as error:
-        raise to_receive_error(error, options) from error.__cause__
+        if options.attempt_id:  # The call has had an effect: its messages stay hidden for the retry.
+            raise StoreUnavailable(str(error)) from error
+        raise
     if consumers := context.engine.consumers:
         action, took_ms = "PopMessages" if is_pop else "ReceiveMessage", (perf_counter_ns() - began_ns) // 1_000_000
         consumers.count(queue, action, options.count_max, wait_ms, context.request.waited_ms + took_ms, not deliveries)
@@ -115,13 +117,6 @@ async def receive_message(
         context.deliveries = deliveries
         context.undelivered = partial(receive.release, context.engine, queue, deliveries, options.attempt_id)
     return ReceiveMessageResult(messages=to_messages(request, deliveries) if deliveries else [])
-
-
-def to_receive_error(error: Exception, options: ReceiveRequest) -> Exception:
-    """Returns the error with which a failed receive is answered. StoreBehind becomes Overloaded, which promises that
-    the call had no effect. A receive with an attempt id keeps its error, because its messages stay hidden for the
-    retry."""
-    return Overloaded() if isinstance(error, StoreBehind) and not options.attempt_id else error
 
 
 def parse_receive(

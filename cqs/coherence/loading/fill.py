@@ -54,7 +54,7 @@ REFILL_S_MAX = 4.0
 """How long one call of `fill_lost` keeps starting fills. A stopping server waits for it."""
 FAILURES_MAX = 3
 _log = structlog.get_logger("cqs.fill")
-_WORK = Work("fill", "Some queues are not loaded into the cache, and may deliver nothing.")
+_WORK = Work("fill", "Some queues are not loaded into the cache, and may deliver nothing.", is_urgent=True)
 
 
 @dataclass(eq=False)

@@ -48,7 +48,7 @@ COUNT_MS = 30_000
 COUNTS_AT_ONCE = 2
 AMENDS_MAX = 500
 _log = structlog.get_logger("cqs.fill")
-_WORK = Work("top up", "Some deep queues deliver only what is already cached.")
+_WORK = Work("top up", "Some deep queues deliver only what is already cached.", is_urgent=True)
 
 
 @dataclass(eq=False)

@@ -77,9 +77,10 @@ class ReadPath(Mechanism):
         if self.deadlines.guard.look():
             await self.deadlines.correct()
         shard = shard_of(queue)
+        if self.marks.is_outdated():
+            await self.marks.catch_up()
+            self.cluster.membership.check_serving()
         is_stopped = queue.settings.is_fifo and self.marks.is_suspect(shard)
-        if is_stopped and (request.retry or request.request_id):  # An empty answer would hold up the groups it had got.
-            is_stopped = await self.marks.confirm_suspect(shard)
         is_usable = shard not in self.marks.dirty
         if is_usable and not is_stopped:
             try:

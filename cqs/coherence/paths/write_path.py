@@ -72,13 +72,10 @@ class WritePath(Mechanism):
         """Recognizes the retries of sends, if this node has the store to itself."""
 
     def allocate_addresses(self, queue: Queue, count: int) -> list[int]:
-        """Returns addresses for new messages. While the cache serves the queue, they lie in the store's partition that
-        all nodes use at this time (the common row in `cqs.ids`). Raises ServiceUnavailable if this node may not accept
-        messages."""
-        self.cluster.membership.check()
-        shard = shard_of(queue)
-        is_cached = shard in self.epochs and shard not in self.dirty
-        return self.shared.addresses.take(count, self.store.rows, is_common=is_cached)
+        """Returns addresses for new messages. Raises ServiceUnavailable if this node may not accept messages."""
+        membership = self.cluster.membership
+        membership.check()
+        return self.shared.addresses.take(count, self.store.rows, queue.storage_id, len(membership.nodes))
 
     def append(self, queue: Queue, messages: Sequence[Message]) -> Awaitable[None]:
         """Adds messages to one standard queue; see `append_all`."""

@@ -66,6 +66,8 @@ from cqs.coherence.shared import Mechanism
 from cqs.errors import CqsError
 from cqs.sharding.shard import Shard, shard_of
 from cqs.store.coordination import DirtyMark
+from cqs.util.aio import with_timeout
+from cqs.util.coalescer import SerialCoalescer
 from cqs.util.failures import report_failure
 from cqs.util.loops import Loop, Sleep
 
@@ -111,7 +113,7 @@ class DirtyMarks(Mechanism):
         """When this node last served the shard from the store because the cache was unreachable, or `prolong` ran."""
         self._has_polled = False
         self._writing = asyncio.Lock()
-        self._reading = asyncio.Lock()
+        self._reads = SerialCoalescer()
 
     def __contains__(self, shard: Shard) -> bool:
         """Returns whether any node has marked the shard, as of the last read."""
@@ -134,12 +136,15 @@ class DirtyMarks(Mechanism):
         now_s = self._needed_s = self.clock.monotonic_s()
         return shard in self or now_s - self._read_s >= FRESH_S or now_s - self.heartbeat_s >= LEASE_S
 
-    async def confirm_suspect(self, shard: Shard) -> bool:
-        """Is `is_suspect`, but first reads the marks if their last read is too old to tell. Never raises."""
-        if shard not in self and self.clock.monotonic_s() - self._read_s >= FRESH_S:
-            with contextlib.suppress(CqsError):
-                await self.read()
-        return self.is_suspect(shard)
+    def is_outdated(self) -> bool:
+        """Returns whether the marks are too old to trust any cache."""
+        return not self.cluster.is_standalone and self.clock.monotonic_s() - self._read_s >= FRESH_S
+
+    async def catch_up(self) -> None:
+        """Waits for a newer read of the marks, for FRESH_S at most. All receives share it. If each checked its messages
+        instead, a store that is slow for a moment would stay slow for as long as consumers ask. Never raises."""
+        with contextlib.suppress(CqsError, TimeoutError):
+            await with_timeout(FRESH_S, self._read_if_older(FRESH_S))
 
     async def record_unconfirmed(self, shard: Shard, addresses: Sequence[int], *, is_deleted: bool = False) -> None:
         """Makes these addresses dirty, and marks them. Never raises: the client's success stands, and a mark that can't
@@ -157,7 +162,7 @@ class DirtyMarks(Mechanism):
         this node may serve it from the store."""
         if self.cluster.is_standalone:
             return True
-        await self._read_if_stale()
+        await self._read_if_older(LEASE_S)
         if shard not in self.own:
             await self._cover(shard, (0, 0))
         now_s = self.clock.monotonic_s()
@@ -189,7 +194,7 @@ class DirtyMarks(Mechanism):
             return Sleep(min(left_s, POLL_S))
         self._has_polled = True
         try:
-            await self.read()
+            await self._read_if_older(0)
         except CqsError as error:
             report_failure(error)
         return Sleep(max(POLL_S, self.clock.monotonic_s() - began_s))
@@ -250,7 +255,7 @@ class DirtyMarks(Mechanism):
 
     async def _cover(self, shard: Shard, addresses: Iterable[int]) -> None:
         low, high = min(addresses), max(addresses)
-        await self._read_if_stale()
+        await self._read_if_older(LEASE_S)
         if self._is_covered(shard, low, high):
             return
         async with self._writing:
@@ -273,13 +278,15 @@ class DirtyMarks(Mechanism):
         mark = self.own.get(shard)
         return mark is not None and mark.low_address <= low and high <= mark.high_address
 
-    async def _read_if_stale(self) -> None:
-        """Reads the marks if the last read is LEASE_S old. A node that has not read the marks for a while may have been
-        declared dead, and its marks removed."""
-        if self.clock.monotonic_s() - self._read_s >= LEASE_S:
-            async with self._reading:
-                if self.clock.monotonic_s() - self._read_s >= LEASE_S:
-                    await self.read()
+    async def _read_if_older(self, age_s: float) -> None:
+        """Reads the marks if their last read is that old, also after the one that is under way."""
+
+        async def read(ages_s: Sequence[float]) -> None:
+            if self.clock.monotonic_s() - self._read_s >= min(ages_s):
+                await self.read()
+
+        if self.clock.monotonic_s() - self._read_s >= age_s:
+            await self._reads.call(None, [age_s], read)
 
     def _forget(self, shard: Shard) -> None:
         for by_shard in (self.own, self._visible_s, self._used_s):

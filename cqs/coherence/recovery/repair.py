@@ -70,7 +70,7 @@ class Repair(Mechanism):
             return None
 
         effect = "Queues stay slow after an outage of the cache, and FIFO queues may deliver nothing."
-        return Loop("repair", effect, repair, PAUSE_MS / 1_000, self.clock)
+        return Loop("repair", effect, repair, PAUSE_MS / 1_000, self.clock, is_urgent=True)
 
     def build_lease_loop(self) -> Loop:
         effect = "Receives stay slow after an outage of the cache."

@@ -2,8 +2,8 @@
 
 While a shard is absent or being filled, the store serves (`cqs.coherence.recovery.fallback`). While it is dirty (has
 missed a change) or unreachable from this node, the store serves once the other nodes know, and nothing is delivered
-until then (`cqs.coherence.recovery.dirty_marks`). A slow store serves only some receives
-(`cqs.coherence.recovery.take_limit`).
+until then (`cqs.coherence.recovery.dirty_marks`). A take from the store makes many reads, so a shard has one at a time,
+and the receives that arrive meanwhile share the next.
 
 The store knows neither the order of a FIFO queue nor the limits of a pool. A pair's cache is never out of reach, so on
 a pair the receives of such queues wait until it is filled.
@@ -11,7 +11,7 @@ a pair the receives of such queues wait until it is filled.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
 
@@ -21,14 +21,15 @@ from cqs.cache.interface import Received, Taken, TakeRequest
 from cqs.coherence.loading.fill import Filler
 from cqs.coherence.recovery.dirty_marks import DirtyMarks
 from cqs.coherence.recovery.fallback import Fallback
-from cqs.coherence.recovery.take_limit import TakeLimit
 from cqs.coherence.registry_sync import RegistrySync
 from cqs.coherence.repeated_sends import RepeatedSends
 from cqs.coherence.shared import Mechanism
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
+from cqs.util.coalescer import SerialCoalescer
 
 FILL_WAIT_S = 2.0
+TAKE_MESSAGES_MAX = 100
 
 
 class FromStore(msgspec.Struct, frozen=True):
@@ -54,7 +55,7 @@ class WithoutCache(Mechanism):
 
     def __post_init__(self) -> None:
         super().__post_init__()
-        self._limit = TakeLimit(self.clock)
+        self._takes = SerialCoalescer(TAKE_MESSAGES_MAX)
 
     async def take(
         self,
@@ -77,16 +78,21 @@ class WithoutCache(Mechanism):
         # The store serves no FIFO queue, and a mark would stop it on the nodes that reach the cache, too.
         if not is_usable and (queue.settings.is_fifo or not await self.marks.try_publish(shard)):
             return FromStore([])
-        received = await self._limit.run(partial(self._take_from_store, queue, request, may_give_up), list[Received]())
-        if received is None:
+        key = shard, queue.version, request.visibility_ms, may_give_up
+        take = partial(self._take_from_store, queue, request, may_give_up)
+        taken, start = await self._takes.call(key, range(request.count_max), take)
+        if taken is None:
             return await retake(may_give_up=False)
+        received = taken[start : start + request.count_max]
         received = await self.repeats.filter_needed(queue, received, [one.message for one in received if one.message])
         if received or not is_usable:
             return FromStore(received)
         return await retake(is_cache_only=True)  # The fill may have ended meanwhile.
 
-    async def _take_from_store(self, queue: Queue, request: TakeRequest, may_give_up: bool) -> list[Received] | None:
-        """Takes messages through the fallback. Returns nothing where others may deliver the same messages without
+    async def _take_from_store(
+        self, queue: Queue, request: TakeRequest, may_give_up: bool, wanted: Sequence[int]
+    ) -> list[Received] | None:
+        """Takes a message for each of `wanted`. Returns nothing where others may deliver the same messages without
         checking the store: nodes that still reach the cache, or another data centre. A shard is also absent if another
         node has just purged or deleted the queue, whose messages may remain in the store for some time."""
         cluster, shard = self.cluster, shard_of(queue)
@@ -96,4 +102,4 @@ class WithoutCache(Mechanism):
             return []
         if not await self.registry_sync.is_current(queue):
             return []
-        return await self.fallback.take(queue, request, may_give_up)
+        return await self.fallback.take(queue, msgspec.structs.replace(request, count_max=len(wanted)), may_give_up)

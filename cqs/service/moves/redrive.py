@@ -23,7 +23,7 @@ from cqs.util.failures import Work
 
 WAIT_S = 1.0
 _log = structlog.get_logger("cqs.redrive")
-_WORK = Work("redrive", "Messages that were received too often do not reach their dead-letter queue.")
+_WORK = Work("redrive", "Messages that were received too often do not reach their dead-letter queue.", is_urgent=True)
 
 
 async def dead_letter(engine: Engine, queue: Queue, dead: Sequence[Received]) -> bool:

@@ -27,7 +27,7 @@ import structlog
 from msgspec.structs import replace
 
 from cqs.auth.topics import may_deliver
-from cqs.errors import AccessDenied, QueueDoesNotExist, ServiceUnavailable, SqsError
+from cqs.errors import AccessDenied, OutcomeUnknown, QueueDoesNotExist, ServiceUnavailable, SqsError, StoreBehind
 from cqs.identity import Mode
 from cqs.queue import Queue, name_of_arn
 from cqs.service import send
@@ -63,10 +63,12 @@ class FanOut:
     _raw_inputs: dict[tuple[object, ...], list[MessageInput]] = field(default_factory=dict, init=False)
     """The checked raw copies. They differ only in their invocations, so they are built and checked once for all
     queues with the same settings."""
+    _may_have_stored: bool = field(default=False, init=False)
 
     async def run(self, envelopes: Sequence[Envelope], matches: Sequence[Sequence[Subscription]]) -> list[list[Copy]]:
         """Sends each message to its matching subscriptions, and returns its copies. Raises ServiceUnavailable,
-        StoreUnavailable or OutcomeUnknown, after all sends that were begun have ended."""
+        StoreUnavailable or OutcomeUnknown, after all sends that were begun have ended; StoreBehind only if no copy was
+        stored."""
         by_subscription: dict[str, _Part] = {}
         for envelope, subscriptions in zip(envelopes, matches, strict=True):
             for subscription in subscriptions:
@@ -75,6 +77,7 @@ class FanOut:
         for portion, size in _split(by_subscription.values()):
             async with self.engine.topics.large_portions if size > SMALL_BYTES_MAX else nullcontext():
                 answers = await self._deliver_portion(portion, size)
+            self._may_have_stored = True
             for subscription, own in portion:
                 for envelope, copy in zip(own, answers[subscription.id], strict=True):
                     copies[envelope].append(copy)
@@ -89,7 +92,10 @@ class FanOut:
         if joint:
             sends.append(self._deliver_jointly(joint, size))
         copies: dict[str, list[Copy]] = {}
-        for answer in await asyncio.gather(*sends, return_exceptions=True):
+        answers = await asyncio.gather(*sends, return_exceptions=True)
+        for answer in answers:
+            if isinstance(answer, StoreBehind) and (self._may_have_stored or len(set(map(type, answers))) > 1):
+                raise OutcomeUnknown("Cassandra is behind, so only some of the queues have got a copy.") from answer
             if isinstance(answer, BaseException):
                 raise answer
             copies |= answer
@@ -216,6 +222,7 @@ class FanOut:
             if engine.registry.get(queue.key) == queue:
                 raise ServiceUnavailable from error
             return [error] * len(envelopes)
+        self._may_have_stored = True
         for result in results:
             if isinstance(result, ServiceUnavailable):
                 raise result

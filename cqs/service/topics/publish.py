@@ -22,7 +22,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from cqs import ids, limits
-from cqs.errors import CqsError, InvalidParameter, after_a_write
+from cqs.errors import CqsError, InvalidParameter, Overloaded, StoreBehind, after_a_write
 from cqs.identity import Mode
 from cqs.invocation import Invocation
 from cqs.service.engine import Engine
@@ -48,10 +48,13 @@ async def publish(
     engine: Engine, compiled: CompiledTopic, notifications: Sequence[Notification], origin: Origin
 ) -> list[Published]:
     """Checks messages, stores a copy for each matching subscription, and returns the results in order. Raises what
-    `notification_rules.check_all` raises, and InvalidParameter for too many bytes of copies: then nothing was
-    delivered. After ServiceUnavailable, StoreUnavailable or OutcomeUnknown some queues may have a copy."""
+    `notification_rules.check_all` raises, InvalidParameter for too many bytes of copies, and Overloaded: then nothing
+    was delivered. After ServiceUnavailable, StoreUnavailable or OutcomeUnknown some queues may have a copy."""
     attempt = partial(_attempt, engine, compiled, notifications, origin)
-    return await (retries.run_in_turn(engine, origin.invocation, attempt) if origin.invocation else attempt())
+    try:
+        return await (retries.run_in_turn(engine, origin.invocation, attempt) if origin.invocation else attempt())
+    except StoreBehind as error:
+        raise Overloaded from error
 
 
 async def _attempt(

@@ -1,16 +1,16 @@
-"""Reads messages with their bodies from Cassandra by address (their id), within a budget of bytes in flight.
+"""Reads messages with their bodies from Cassandra by address (their id), in queries of bounded size.
 
 A message's size is not known before it is read, so it is estimated from the last answers for its queue. The estimate
 begins at the largest size, rises at once and falls slowly. A query is sized when its turn comes, so if a queue's
-messages suddenly grow, only the queries already in flight are too large: 48 messages at most, by ESTIMATE_MIN.
+messages suddenly grow, only the queries already in flight are too large: half a window of messages, and one query.
 
-If a queue's last answer had large messages, its reads take turns with large writes in the congestion window, a budget
-that shrinks when Cassandra is slow.
+If a queue's last answer had large messages, its reads take turns with large writes, in the scheduler's line for both.
 """
 
 from __future__ import annotations
 
 import asyncio
+import math
 import time
 from collections import OrderedDict, defaultdict
 from collections.abc import Callable, Sequence
@@ -18,17 +18,16 @@ from functools import partial
 
 from cqs.limits import MESSAGE_SIZE_MAX
 from cqs.store.cassandra.addresses import by_row, join_address, split_address
-from cqs.store.cassandra.driver.budget import ByteBudget
 from cqs.store.cassandra.driver.connect import PLAIN
+from cqs.store.cassandra.driver.scheduler import UNIT_BYTES, Line, Scheduler, Turn
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.statements import READ_MESSAGES, Row, count_bytes
 
-IN_FLIGHT_BYTES_MAX = 6 << 20
 QUERY_BYTES_MAX = MESSAGE_SIZE_MAX
 QUERY_BODIES_MAX = 16
 QUERIES_AT_ONCE = 16
 """The maximum number of concurrent queries of one call."""
-ESTIMATE_MIN = QUERY_BYTES_MAX // QUERY_BODIES_MAX
+ESTIMATE_MIN = UNIT_BYTES
 DECAY = 0.9
 """The factor by which the estimated size falls with each message that is smaller."""
 WAIT_S_MAX = 5.0
@@ -36,14 +35,13 @@ QUEUES_MAX = 20_000
 
 
 class BodyReader:
-    """Reads message bodies in queries that are sized to keep the bytes in flight within a budget. Belongs to one event
-    loop."""
+    """Reads message bodies in queries that are weighed by their estimated size. Belongs to one event loop."""
 
     def __init__(self, session: Session, now_s: Callable[[], float] = time.monotonic) -> None:
         self._now_s = now_s
         self._session = session
-        self._budgets = defaultdict[str, ByteBudget](partial(ByteBudget, IN_FLIGHT_BYTES_MAX, now_s))
-        """A budget for each of the driver's execution profiles. The rare reads of all replicas wait for a node that
+        self._schedulers = defaultdict[str, Scheduler](Scheduler, {PLAIN: session.scheduler})
+        """A scheduler for each of the driver's execution profiles. The rare reads of all replicas wait for a node that
         hangs, and must not hold up the others."""
         self._estimates: OrderedDict[int, int] = OrderedDict()
         self._large: set[int] = set()
@@ -53,7 +51,7 @@ class BodyReader:
         reads are behind. After an error no further query is sent."""
         if not addresses:
             return {}
-        self._choose_budget(storage_id, profile).check((storage_id, "read"))
+        self._schedulers[profile].check(self._choose_line(storage_id), (storage_id, "bodies"))
         since_s, found = self._now_s(), dict[int, Row]()
         parts = [
             (row, some[start : start + QUERY_BODIES_MAX])
@@ -78,30 +76,30 @@ class BodyReader:
     ) -> dict[int, Row]:
         found: list[Row] = []
         while unread:
-            measure = partial(self._measure, storage_id, len(unread))
-            budget = self._choose_budget(storage_id, profile)
-            size = await budget.acquire((storage_id, "read"), measure, since_s, WAIT_S_MAX)
-            if budget is not self._choose_budget(storage_id, profile):  # An answer came while this waited.
-                budget.release((storage_id, "read"), size)
+            wait_s = self._now_s() - since_s + WAIT_S_MAX
+            line, weigh = self._choose_line(storage_id), partial(self._weigh, storage_id, len(unread))
+            turn = await self._schedulers[profile].wait_for_turn(line, (storage_id, "bodies"), since_s, wait_s, weigh)
+            if line is not self._choose_line(storage_id):  # An answer came while this waited.
+                turn.end()
                 continue
-            count = max(1, size // self._get_estimate(storage_id))
+            count = max(1, turn.weight * UNIT_BYTES // self._get_estimate(storage_id))
             values = (storage_id, row, [split_address(address) for address in unread[:count]])
             query = asyncio.create_task(self._session.read(READ_MESSAGES, values, profile))
-            query.add_done_callback(partial(self._finish, storage_id, budget, size))
+            query.add_done_callback(partial(self._finish, storage_id, turn))
             found += await asyncio.shield(query)  # Its bytes are in flight even if the caller has gone.
             unread = unread[count:]
         return {join_address(row, columns[0], columns[1]): columns for columns in found}
 
-    def _choose_budget(self, storage_id: int, profile: str) -> ByteBudget:
-        return self._session.large_budget if profile == PLAIN and storage_id in self._large else self._budgets[profile]
+    def _choose_line(self, storage_id: int) -> Line:
+        return Line.LARGE if storage_id in self._large else Line.READS
 
     def _get_estimate(self, storage_id: int) -> int:
         return self._estimates.get(storage_id, QUERY_BYTES_MAX)
 
-    def _measure(self, storage_id: int, count: int) -> int:
-        return min(QUERY_BYTES_MAX, count * self._get_estimate(storage_id))
+    def _weigh(self, storage_id: int, count: int) -> int:
+        return math.ceil(min(QUERY_BYTES_MAX, count * self._get_estimate(storage_id)) / UNIT_BYTES)
 
-    def _finish(self, storage_id: int, budget: ByteBudget, size: int, query: asyncio.Task[list[Row]]) -> None:
+    def _finish(self, storage_id: int, turn: Turn, query: asyncio.Task[list[Row]]) -> None:
         if not query.cancelled() and query.exception() is None and (rows := query.result()):
             decayed = int(self._get_estimate(storage_id) * DECAY ** len(rows))
             mean = sum(map(count_bytes, rows)) // len(rows)
@@ -110,4 +108,4 @@ class BodyReader:
             self._estimates.move_to_end(storage_id)
             if len(self._estimates) > QUEUES_MAX:
                 self._large.discard(self._estimates.popitem(last=False)[0])
-        budget.release((storage_id, "read"), size)
+        turn.end()

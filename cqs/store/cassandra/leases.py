@@ -39,6 +39,7 @@ from cqs.queue import Queue
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.addresses import by_row, join_address, remaining_ttl_s, split_address
 from cqs.store.cassandra.clock import EarlierClock
+from cqs.store.cassandra.driver.scheduler import Line
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.statements import Row, Write, whole
 from cqs.store.cassandra.write_batcher import WriteBatcher, together
@@ -107,7 +108,7 @@ class Leases:
 
     def __init__(self, session: Session, partitions: WriteBatcher, clock: Clock, time: EarlierClock) -> None:
         self._session = session
-        self._partitions = partitions
+        self._write = partial(partitions.write, Line.DELETES)
         self._clock = clock
         self._time = time
         self._noted: dict[tuple[int, int], None] = {}
@@ -139,12 +140,14 @@ class Leases:
             minutes.setdefault(minute, []).append(Write(cql.INSERT_LEASE, values))
         if new := [minute for minute in minutes if (storage_id, minute) not in self._noted]:
             await together([self._note(storage_id, minute, now_ms) for minute in new])  # Alone, they change nothing.
-        await together([self._partitions.write((storage_id, "m", minute), lane) for minute, lane in minutes.items()])
+        await together([self._write((storage_id, "m", minute), lane) for minute, lane in minutes.items()])
 
     async def _note(self, storage_id: int, minute: int, now_ms: int) -> None:
         """Records that the minute has leases, for readers."""
         ttl_ms = (minute + 1) * MINUTE_MS - now_ms + LEASE_KEPT_MS
-        await self._session.write([Write(cql.INSERT_LEASE_MINUTE, (storage_id, minute, ttl_ms // 1_000))])
+        await self._write(
+            (storage_id, "minutes"), [Write(cql.INSERT_LEASE_MINUTE, (storage_id, minute, ttl_ms // 1_000))]
+        )
         self._noted[storage_id, minute] = None
         if len(self._noted) > MINUTES_NOTED_MAX:
             del self._noted[next(iter(self._noted))]
@@ -162,7 +165,7 @@ class Leases:
             lane.append(Write(cql.INSERT_RECEIVE, (*key, one.receive_number, *rest)))
             if one.receive_count and one.receive_count % PRUNE_EVERY == 0:
                 lane.append(Write(cql.PRUNE_RECEIVES, (*key, one.receive_number)))
-        await together([self._partitions.write((storage_id, row), lane) for row, lane in rows.items()])
+        await together([self._write((storage_id, row), lane) for row, lane in rows.items()])
 
     async def join(self, queue: Queue, pages: AsyncIterator[list[Stored]]) -> AsyncIterator[list[Stored]]:
         """Adds the newest leases to pages in address order. The rows that it reads are in proportion to the messages,

@@ -30,6 +30,7 @@ from cqs.store.cassandra.addresses import (
 )
 from cqs.store.cassandra.body_reader import BodyReader
 from cqs.store.cassandra.driver.connect import PLAIN
+from cqs.store.cassandra.driver.scheduler import Line
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.low_water import LATE_MS, LowWaterMarks
 from cqs.store.cassandra.statements import UNSET, Row, Statement, Write
@@ -37,8 +38,6 @@ from cqs.store.cassandra.write_batcher import STATEMENT_WEIGHT, WriteBatcher, to
 from cqs.store.damage import Damage
 from cqs.store.interface import LATE_MS_MAX, Stored
 
-LANE_MS = 32
-"""Writes to a row wait for each other's batches only within so long: a slow batch holds up few of them."""
 DELETE_AGE_MS_MAX = 60_000
 """The maximum age of a delete's timestamp. A ring may refuse old timestamps, and any after the insert's has the same
 effect."""
@@ -78,7 +77,8 @@ class Messages:
                 place = (storage_id, row, *split_address(message.address))
                 lane.append(Write(cql.INSERT_CONFIRMATION, (*place, write_timestamp(message.address), confirmed_s)))
                 weight.append(0)
-        await self._write(storage_id, writes, weights)
+        # A FIFO send that is refused now would have to give its claim up, which costs more than storing it.
+        await self._write(Line.DELETES if confirmed_s else Line.SENDS, storage_id, writes, weights)
         if self._clock.now_ms() - began_ms > LATE_MS_MAX - LATE_MS:
             with after_a_write("The messages were stored late, and that could not be noted."):
                 await self._marks.expect_late(storage_id, addresses)
@@ -102,7 +102,7 @@ class Messages:
                 for at in ats if is_rollback else ():
                     lane.append(Write(cql.DELETE_CONFIRMATION, (stamp, storage_id, row, at, incarnation)))
                     weight.append(0)
-        await self._write(storage_id, writes, weights)
+        await self._write(Line.DELETES, storage_id, writes, weights)
 
     async def confirm(self, storage_id: int, addresses: Sequence[int], kept_s: int) -> None:
         """Durably records that the messages were stored. It has no effect on one that was deleted as a rollback."""
@@ -116,11 +116,13 @@ class Messages:
             ]
             for row, some in by_row(addresses).items()
         }
-        await self._write(storage_id, writes, {})
+        await self._write(Line.DELETES, storage_id, writes, {})
 
-    def _write(self, storage_id: int, writes: dict[int, list[Write]], weights: dict[int, list[int]]) -> Awaitable[None]:
-        turn, write = self._clock.now_ms() // LANE_MS, self._partitions.write
-        lanes = [write((storage_id, row, turn), lane, weights.get(row, ())) for row, lane in writes.items()]
+    def _write(
+        self, line: Line, storage_id: int, writes: dict[int, list[Write]], weights: dict[int, list[int]]
+    ) -> Awaitable[None]:
+        write = self._partitions.write
+        lanes = [write(line, (storage_id, row), lane, weights.get(row, ())) for row, lane in writes.items()]
         return lanes[0] if len(lanes) == 1 else together(lanes)
 
     async def read(self, storage_id: int, addresses: Sequence[int], profile: str = PLAIN) -> list[Message]:

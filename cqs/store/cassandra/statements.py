@@ -311,11 +311,15 @@ VITAL = frozenset(
 ) | {READ_META, READ_LEAD, SAVE_DIGEST, READ_DIGEST}
 """The statements that are sent even when too many requests wait. Without heartbeats a node is taken for dead, and
 without marks it can't trust its cache."""
-SEARCHES = frozenset(
-    [FIND_STORED, SCAN_MESSAGES, FIRST_MESSAGE, OCCUPIED_ROWS, FIND_CONFIRMATIONS, READ_LATE, READ_SAMPLES]
-) | {LEASE_MINUTES, READ_LEASES, FIND_LEASES, SCAN_RECEIVES, FIND_RECEIVES}
-"""The reads that a slow ring gets fewer of. Their first value is a storage id. Bodies have a budget of their own, and a
-send or heartbeat that reads the catalogue must not wait behind these."""
+_SEARCHES = (FIND_STORED, SCAN_MESSAGES, FIRST_MESSAGE, OCCUPIED_ROWS, FIND_CONFIRMATIONS, READ_LATE, READ_SAMPLES)
+_OF_LEASES = (LEASE_MINUTES, READ_LEASES, FIND_LEASES, SCAN_RECEIVES, FIND_RECEIVES)
+SCHEDULED = {
+    **dict.fromkeys((*_SEARCHES, *_OF_LEASES, READ_CLAIMS, INSERT_LATE), 0),
+    **dict.fromkeys((READ_MARKS, SAVE_MARK, SAVE_SAMPLE, DELETE_LATE, DROP_MESSAGES, MARK_ACTIVE), 1),
+}
+"""The statements for which the session waits for a turn, with the place of the value that names their queue. Batches,
+bodies and claims wait before they reach the session, since they are formed when their turn comes. All others keep the
+node in the cluster and its catalogue current, and never wait."""
 EVEN_IN_SILENCE = frozenset([READ_NOW, BEAT, PROBE])
 """The statements that pass an open circuit breaker, since they find out whether Cassandra answers."""
 CATALOGUE = frozenset(

@@ -56,7 +56,7 @@ class CassandraStore:
         self._is_open = False
         self._secret = b""
         self.session = Session(options)
-        self.partitions = WriteBatcher(self.session.write, large_budget=self.session.large_budget)
+        self.partitions = WriteBatcher(self.session.write, self.session.scheduler)
         time = EarlierClock(self.session, clock)
         tombstones = Tombstones(self.session, clock, options)
         self.marks = LowWaterMarks(self.session, clock, time, tombstones)

@@ -37,7 +37,7 @@ PER_SAMPLE = 10
 """A sample stands for so many tombstones in each row."""
 PER_READ = 400
 """How many tombstones of a row one read may pass. The rest up to 1,000 is for the error of the sample, and for the
-bursts in which a row gets its messages (`ids.COMMON_ROW_MS`)."""
+bursts in which a row gets its messages (`ids.ROW_MESSAGES`)."""
 PAGE, PAGES_KEPT, PAGES_KEPT_S, QUEUES_MAX = 500, 16, 1.0, 1_000
 GRACE_KEPT_S = 600.0
 

@@ -1,31 +1,33 @@
-"""Group commit by partition: writes that arrive for a partition while its last batch is under way go into the next one.
+"""Group commit by partition. Writes wait in their partition's lane until its last batch is answered and the scheduler
+gives it a turn, and then go as one batch. So the slower Cassandra is, the larger and fewer the batches are.
 
-    append ─┐                       ┌─ answer to all of them
-    delete ─┼─► lane (queue, row) ──┤
-    append ─┘    one unlogged batch │    meanwhile: append, append, delete ──► the next batch
-                 = one mutation     └─────────────────────────────────────────────┘
+    append ─┐                                 ┌─ answer to all of them
+    append ─┼─► lane (queue, row) ── turn ────┤
+    append ─┘    one unlogged batch           │    meanwhile: append, append ──► the next batch
+                 = one mutation               └─────────────────────────────────────┘
 
 There is no timer: a lone write is sent at the end of the event loop iteration in which it arrived, with any others of
-that iteration. In a batch of 64, a statement costs the client a twelfth of a single one. Timestamps rather than order
-decide which write wins, so batches may mix inserts and deletes, and lanes need keep no order beyond one batch at a
-time.
+that iteration. As in Nagle's algorithm, a full batch does not wait for the answer to the one before it, since it can't
+grow. Timestamps rather than order decide which write wins, so lanes need keep no order.
 
-A batch has one partition key, so Cassandra's thresholds for a batch's size and partitions do not apply to it.
+In a batch of 64, a statement costs the client a twelfth of a single one. A batch has one partition key, so Cassandra's
+thresholds for a batch's size and partitions do not apply to it.
 
-Batches wait for a budget of bytes in flight. Writes with a large message have their own lanes, and wait for the
-congestion window instead, so small messages, deletes and leases never wait for them here.
+Each of the scheduler's lines has its own lanes, so a delete waits neither for sends nor for large messages.
 """
 
 from __future__ import annotations
 
 import asyncio
 import time
+from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Hashable, Iterable, Sequence
+from dataclasses import dataclass, field
 
 import msgspec
 
 from cqs.errors import OutcomeUnknown, StoreBehind, StoreUnavailable
-from cqs.store.cassandra.driver.budget import ByteBudget
+from cqs.store.cassandra.driver.scheduler import UNIT_BYTES, Line, Scheduler, weigh_bytes
 from cqs.store.cassandra.statements import Write
 
 BATCH_STATEMENTS_MAX = 128
@@ -33,7 +35,6 @@ BATCH_WEIGHT_MAX = 1 << 20
 """The maximum size of a batch, in approximate bytes. Cassandra refuses a mutation above half a commit log segment (16
 MiB)."""
 SMALL_WEIGHT_MAX = 16 << 10
-SMALL_IN_FLIGHT_MAX = 3 << 20
 PENDING_WEIGHT_MAX = 128 << 20
 """The bytes of unanswered writes above which new ones are refused. A queue's own writes count twice, so it leaves half
 of this to the others."""
@@ -46,13 +47,6 @@ STATEMENT_WEIGHT = 128
 _TOO_SLOW = "Cassandra is too slow. Nothing was written."
 
 
-class _Key(msgspec.Struct, frozen=True, gc=False):
-    """Identifies a lane: the line of small, or of large, writes that wait for one partition."""
-
-    partition: tuple[Hashable, ...]
-    is_large: bool
-
-
 class _Entry(msgspec.Struct):
     """Holds the statements of one caller, sent together."""
 
@@ -62,107 +56,159 @@ class _Entry(msgspec.Struct):
     entered_s: float
 
 
+@dataclass(slots=True, eq=False)
+class _Lane:
+    """Holds the writes of one line that wait for one partition, oldest first."""
+
+    line: Line
+    partition: tuple[Hashable, ...]
+    entries: deque[_Entry] = field(default_factory=deque)
+    statement_count: int = 0
+    weight: int = 0
+    is_asking: bool = False
+    """Whether it waits for a turn."""
+    unanswered_count: int = 0
+
+    @property
+    def is_due(self) -> bool:
+        """Whether it should ask for a turn."""
+        is_full = self.statement_count >= BATCH_STATEMENTS_MAX or self.weight >= BATCH_WEIGHT_MAX
+        return bool(self.entries) and not self.is_asking and (is_full or not self.unanswered_count)
+
+    def push(self, entry: _Entry) -> None:
+        self.entries.append(entry)
+        self.statement_count += len(entry.writes)
+        self.weight += entry.weight
+
+    def pop(self) -> _Entry:
+        entry = self.entries.popleft()
+        self.statement_count -= len(entry.writes)
+        self.weight -= entry.weight
+        return entry
+
+    def pop_batch(self, weight_max: int) -> list[_Entry]:
+        """Removes and returns the first entries that fit into a batch, and at least one if there is any."""
+        batch: list[_Entry] = []
+        count = weight = 0
+        while self.entries:
+            count, weight = count + len(self.entries[0].writes), weight + self.entries[0].weight
+            if batch and (count > BATCH_STATEMENTS_MAX or weight > weight_max):
+                break
+            batch.append(self.pop())
+        return batch
+
+    def weigh_batch(self) -> int:
+        """Returns how much of the scheduler's window its next batch takes."""
+        share = min(1.0, BATCH_STATEMENTS_MAX / self.statement_count)
+        return weigh_bytes(min(max(int(share * self.weight), self.entries[0].weight), BATCH_WEIGHT_MAX))
+
+
 class WriteBatcher:
-    """Combines concurrent writes to a partition into batches, and sends one at a time for each lane. Belongs to one
-    event loop."""
+    """Combines concurrent writes to a partition into batches. Belongs to one event loop."""
 
     def __init__(
         self,
         write: Callable[[Sequence[Write], float], Awaitable[None]],
+        scheduler: Scheduler,
         now_s: Callable[[], float] = time.monotonic,
-        large_budget: ByteBudget | None = None,
     ) -> None:
-        """`write` is given a batch, and when the first of its writes was accepted, by the clock `now_s`.
-        `large_budget`: by default, large writes are sent one at a time."""
+        """`write` is given a batch, and when the first of its writes was accepted, by the clock `now_s`."""
         self.batches = 0
         self.statements = 0
         """Number of statements sent so far."""
         self._write = write
+        self._scheduler = scheduler
         self._now_s = now_s
-        self._lanes: dict[_Key, list[_Entry]] = {}
-        self._tasks: dict[_Key, asyncio.Task[None]] = {}
+        self._lanes: dict[tuple[Line, tuple[Hashable, ...]], _Lane] = {}
+        self._tasks: set[asyncio.Task[None]] = set()
         self._pending_weight = 0
         self._pending_by_queue: dict[Hashable, int] = {}
-        self._budgets = {False: ByteBudget(SMALL_IN_FLIGHT_MAX, now_s), True: large_budget or ByteBudget(0, now_s)}
 
     async def write(
-        self, partition: tuple[Hashable, ...], writes: Sequence[Write], weights: Sequence[int] = ()
+        self, line: Line, partition: tuple[Hashable, ...], writes: Sequence[Write], weights: Sequence[int] = ()
     ) -> None:
         """Writes the statements with the partition's next batch, and returns once that is durable. `weights`: bytes of
         each write beyond the usual. Raises StoreUnavailable when none was written (StoreBehind if too much is waiting
         already, or it was not begun within WAIT_S_MAX); OutcomeUnknown when some may have been written. `partition`
-        begins with the queue's storage id."""
-        total = STATEMENT_WEIGHT * len(writes) + sum(weights)
-        is_large = total > SMALL_WEIGHT_MAX and max(weights, default=0) > SMALL_WEIGHT_MAX
-        queue, key = partition[0], _Key(partition, is_large)
-        self._budgets[key.is_large].check(queue)
-        pending_max = PENDING_WEIGHT_MAX if key.is_large else PENDING_WEIGHT_MAX + SMALL_RESERVE
+        begins with the queue's storage id. Deletes and leases are not refused early: that would only add work."""
+        total, queue = STATEMENT_WEIGHT * len(writes) + sum(weights), partition[0]
+        if total > SMALL_WEIGHT_MAX and max(weights, default=0) > SMALL_WEIGHT_MAX:
+            line = Line.LARGE
+        if line is not Line.DELETES:
+            self._scheduler.check(line, queue)
+        pending_max = PENDING_WEIGHT_MAX if line is Line.LARGE else PENDING_WEIGHT_MAX + SMALL_RESERVE
         if self._pending_weight + self._pending_by_queue.get(queue, 0) > pending_max:
             raise StoreBehind("Too many writes are waiting for Cassandra. Nothing was written.")
+        lane = self._lanes.get((line, partition))
+        if lane is None:
+            lane = self._lanes[line, partition] = _Lane(line, partition)
         if len(writes) == 1 or (len(writes) <= BATCH_STATEMENTS_MAX and total <= BATCH_WEIGHT_MAX):
-            await self._enter(key, writes, total).future
+            await self._enter(lane, writes, total).future
         else:
-            entries = [self._enter(key, part, weight) for part, weight in _parts(writes, weights)]
+            entries = [self._enter(lane, part, weight) for part, weight in _parts(writes, weights)]
             await together(_result(entry.future) for entry in entries)
 
     async def rest(self) -> None:
         """Waits until every accepted write has an answer."""
-        while self._lanes:
-            await asyncio.gather(
-                *[entry.future for lane in self._lanes.values() for entry in lane], return_exceptions=True
-            )
-            await asyncio.gather(*self._tasks.values(), return_exceptions=True)
+        while self._tasks:
+            await asyncio.wait(self._tasks)
 
-    def _enter(self, key: _Key, writes: Sequence[Write], weight: int) -> _Entry:
-        loop = asyncio.get_running_loop()
-        entry = _Entry(writes, weight, loop.create_future(), self._now_s())
-        self._add_pending(key, weight)
-        lane = self._lanes.get(key)
-        if lane is None:
-            self._lanes[key] = [entry]
-            loop.call_soon(self._start, loop, key)
-        else:
-            lane.append(entry)
+    def _enter(self, lane: _Lane, writes: Sequence[Write], weight: int) -> _Entry:
+        entry = _Entry(writes, weight, asyncio.get_running_loop().create_future(), self._now_s())
+        self._add_pending(lane, weight)
+        lane.push(entry)
+        self._advance(lane)
         return entry
 
-    def _start(self, loop: asyncio.AbstractEventLoop, key: _Key) -> None:
-        self._tasks[key] = loop.create_task(self._run(key))
+    def _advance(self, lane: _Lane) -> None:
+        """Has the lane ask for a turn if it is due, and forgets it if it is idle."""
+        if lane.is_due:
+            lane.is_asking = True
+            task = asyncio.create_task(self._send_batch(lane))
+            self._tasks.add(task)
+            task.add_done_callback(self._tasks.discard)
+        elif not (lane.entries or lane.unanswered_count):
+            del self._lanes[lane.line, lane.partition]
 
-    async def _run(self, key: _Key) -> None:
-        lane = self._lanes[key]
-        while lane:
-            if self._now_s() - lane[0].entered_s >= WAIT_S_MAX:
-                self._settle(key, _late(lane, self._now_s()), StoreBehind(_TOO_SLOW))
-                continue
-            batch, writes, weight = _take_batch(lane)
-            error: Exception | None = None
-            try:
-                await self._send(key, writes, weight or STATEMENT_WEIGHT, batch[0].entered_s)
-            except Exception as failure:  # Even a bug concerns only the calls that wait, not those that come later.
-                error = failure
-            self._settle(key, batch, error)
-        del self._lanes[key], self._tasks[key]
-
-    async def _send(self, key: _Key, writes: Sequence[Write], weight: int, since_s: float) -> None:
-        budget, queue = self._budgets[key.is_large], key.partition[0]
-        await budget.acquire(queue, lambda: weight, since_s, since_s + WAIT_S_MAX - self._now_s())
+    async def _send_batch(self, lane: _Lane) -> None:
+        since_s, queue = lane.entries[0].entered_s, lane.partition[0]
         try:
-            if self._now_s() - since_s >= WAIT_S_MAX:  # This process may have been paused.
-                raise StoreBehind(_TOO_SLOW)
-            self.batches += 1
-            self.statements += len(writes)
-            await self._write(writes, since_s)
+            turn = await self._scheduler.wait_for_turn(lane.line, queue, since_s, WAIT_S_MAX, lane.weigh_batch)
+        except StoreBehind as error:
+            self._settle(lane, [lane.pop()], error)
+            turn = None
+        while lane.entries and self._now_s() - lane.entries[0].entered_s >= WAIT_S_MAX:  # Also after a pause.
+            self._settle(lane, [lane.pop()], StoreBehind(_TOO_SLOW))
+        lane.is_asking = False
+        if turn is not None:
+            with turn:
+                if batch := lane.pop_batch(min(turn.weight * UNIT_BYTES, BATCH_WEIGHT_MAX)):
+                    await self._send(lane, batch)
+        self._advance(lane)
+
+    async def _send(self, lane: _Lane, batch: Sequence[_Entry]) -> None:
+        writes = [write for entry in batch for write in entry.writes]
+        self.batches += 1
+        self.statements += len(writes)
+        lane.unanswered_count += 1
+        self._advance(lane)
+        try:
+            await self._write(writes, batch[0].entered_s)
+        except Exception as error:  # Even a bug concerns only the calls that wait, not those that come later.
+            self._settle(lane, batch, error)
+        else:
+            self._settle(lane, batch, None)
         finally:
-            budget.release(queue, weight)
+            lane.unanswered_count -= 1
 
-    def _add_pending(self, key: _Key, weight: int) -> None:
+    def _add_pending(self, lane: _Lane, weight: int) -> None:
         self._pending_weight += weight
-        if pending := self._pending_by_queue.pop(key.partition[0], 0) + weight:
-            self._pending_by_queue[key.partition[0]] = pending
+        if pending := self._pending_by_queue.pop(lane.partition[0], 0) + weight:
+            self._pending_by_queue[lane.partition[0]] = pending
 
-    def _settle(self, key: _Key, entries: Sequence[_Entry], error: Exception | None) -> None:
+    def _settle(self, lane: _Lane, entries: Sequence[_Entry], error: Exception | None) -> None:
         for entry in entries:
-            self._add_pending(key, -entry.weight)
+            self._add_pending(lane, -entry.weight)
             if entry.future.done():
                 continue
             if error is None:
@@ -205,28 +251,3 @@ def _parts(writes: Sequence[Write], weights: Sequence[int]) -> list[tuple[Sequen
         weight += one
     parts.append((writes[start:], weight))
     return parts
-
-
-def _late(lane: list[_Entry], now_s: float) -> list[_Entry]:
-    """Removes and returns the entries that have waited too long; they are at the front."""
-    count = sum(now_s - entry.entered_s >= WAIT_S_MAX for entry in lane)
-    late = lane[:count]
-    del lane[:count]
-    return late
-
-
-def _take_batch(lane: list[_Entry]) -> tuple[list[_Entry], list[Write], int]:
-    """Removes the first entries that fit into a batch. Returns them, their writes and their weight."""
-    writes: list[Write] = []
-    weight = taken = 0
-    for entry in lane:
-        if taken and (
-            len(writes) + len(entry.writes) > BATCH_STATEMENTS_MAX or weight + entry.weight > BATCH_WEIGHT_MAX
-        ):
-            break
-        writes += entry.writes
-        weight += entry.weight
-        taken += 1
-    batch = lane[:taken]
-    del lane[:taken]
-    return batch, writes, weight

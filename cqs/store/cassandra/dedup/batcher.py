@@ -1,5 +1,5 @@
 """Claims deduplication ids and sequence numbers for FIFO sends, in batches. Requests that arrive for a queue while one
-conditional write runs go into the next.
+conditional write runs, or waits for its turn, go into the next.
 
 A claim reserves an id for one message during the deduplication window. It is pending until that message is stored, and
 then confirmed. To fence a message is to delete it so that even a late insert has no effect.
@@ -28,6 +28,7 @@ takes, and a batch is given up after a time limit rather than a number of refusa
 from __future__ import annotations
 
 import asyncio
+import time
 
 from cqs.clock import Clock
 from cqs.errors import OutcomeUnknown, StoreUnavailable
@@ -35,6 +36,7 @@ from cqs.store.cassandra.dedup import rows
 from cqs.store.cassandra.dedup.in_doubt import PENDING_MS, InDoubtResolver, Ruling
 from cqs.store.cassandra.dedup.rows import Call, Found, Id, Plan, Refused
 from cqs.store.cassandra.driver.failure_detector import GivenUp
+from cqs.store.cassandra.driver.scheduler import Line, Turn
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.statements import Decision
 from cqs.store.interface import Claim
@@ -63,6 +65,7 @@ class ClaimBatcher:
         """Returns the call's claims, or why it must wait and ask again. Raises StoreUnavailable; any claims that it may
         have made then expire."""
         loop = asyncio.get_running_loop()
+        self._session.scheduler.check(Line.CLAIMS, call.queue.storage_id)
         call.answer = loop.create_future()
         key = (call.queue.shard_uid, call.queue.generation)
         waiting = self._waiting.get(key)
@@ -82,7 +85,7 @@ class ClaimBatcher:
         waiting = self._waiting[key]
         while waiting:
             batch = _next_batch(waiting)
-            one = _Round(self._session, self._resolver, self._clock, self._last, batch)
+            one = _Round(self._session, self._resolver, self._clock, self._last, batch, waiting)
             try:
                 await one.run()
             except Exception as error:  # Even a bug concerns only the calls that wait, not those that come later.
@@ -106,13 +109,16 @@ class _Round:
         clock: Clock,
         last: dict[int, int | None],
         calls: list[Call],
+        later: list[Call],
     ) -> None:
+        """Calls that come to `later` before the first write's turn are moved to `calls`."""
         self._session = session
         self._resolver = takeovers
         self._clock = clock
         self._last = last
         self._queue = calls[0].queue
         self._calls = calls
+        self._later = later
         self._taken: dict[Id, Found] = {}
         """Confirmed claims, or our own from an earlier attempt."""
         self._confirmed: set[int] = set()
@@ -126,12 +132,10 @@ class _Round:
         now_s = asyncio.get_running_loop().time
         began_s, unknown, refused = now_s(), 0, 0
         while True:
-            plan = self._plan()
             try:
-                if not plan.writes:
-                    is_applied, found = Decision(True, [])
-                else:
-                    is_applied, found = await self._session.decide(plan.writes)
+                with await self._wait_for_turn(is_first=not (unknown or refused)):
+                    plan, sent_s = self._plan(), now_s()
+                    is_applied, found = await self._session.decide(plan.writes) if plan.writes else Decision(True, [])
             except OutcomeUnknown as error:
                 for call in self._calls:
                     call.is_in_doubt |= id(call) in plan.answers
@@ -144,7 +148,7 @@ class _Round:
                 await self._look(plan)
                 continue
             if is_applied:
-                self.backoff_s = (now_s() - began_s) / (refused + 1) if refused else 0.0
+                self.backoff_s = now_s() - sent_s if refused else 0.0
                 self._answer(plan)
                 return
             refused += 1
@@ -157,6 +161,17 @@ class _Round:
                 self._last[self._queue.shard_uid] = None
             if plan.takes and (self._old or any(row.get("dedup_id") is not None for row in found)):
                 await self._look(plan)  # An old claim may have been given up since it was seen.
+
+    async def _wait_for_turn(self, *, is_first: bool) -> Turn:
+        """Waits until the next write may be planned and sent. A plan that waited would have outdated numbers."""
+        scheduler = self._session.scheduler
+        turn = await scheduler.wait_for_turn(Line.CLAIMS, self._queue.storage_id, time.monotonic(), ROUND_S_MAX)
+        count = sum(len(call.wanted) for call in self._calls)
+        while is_first and self._later and not self._later[0].has_waited:
+            if (count := count + len(self._later[0].wanted)) > CLAIMS_MAX:
+                break
+            self._calls.append(self._later.pop(0))
+        return turn
 
     async def _poll(self) -> None:
         """Refuses the calls whose claims are still left to another node. Only reads: all else is decided after a

@@ -1,80 +1,64 @@
-"""Congestion control. A window is how much of some work may be in flight to or from Cassandra, and it follows the
-latency of requests that must not wait: the bytes of large messages yield to small writes, and reads to heartbeats.
+"""The congestion window: how much a node may have in flight to Cassandra, counted in small requests.
 
-No fixed number suits both a Cassandra that has CPU to spare and one that has none. So a window yields as
-LEDBAT (RFC 6817) does: the lowest recent latency is that of a quiet store, and what exceeds it is time in a queue.
+No fixed number suits both a ring that has CPU to spare and one that has none. So the window follows latency, as in
+LEDBAT (RFC 6817): the lowest latency is that of a quiet ring, and what exceeds it is time in a queue.
 
-    a timed request was slow                 the window is halved, once for each round trip
-    it was not, and work is waiting          the window grows by a step for each window that is answered
+    the last SAMPLES requests were all slow    the window shrinks by as much as they were, once for each round trip
+    they were not, and requests wait           the window grows by one for each window that is answered
 
-Large requests are not timed, since their own size makes them slow.
-
-A node whose heartbeats or reads of the dirty marks are late can't trust Redis, and reads from Cassandra for every
-receive. Without a limit on reads, a ring that is slow for a moment would stay slow for as long as consumers ask:
-
-    Cassandra is slow ──► heartbeats wait behind other requests ──► Redis is not trusted
-            ▲                                                            │
-            └─────────────── every receive makes dozens of reads ◄───────┘
+One slow host or partition does not shrink it, since other requests are quick. Only small writes and the reads of
+heartbeats and marks are timed. The others may be slow by their size, by tombstones, or by competing with other nodes.
 """
 
 from __future__ import annotations
 
 import math
+from collections import deque
 from collections.abc import Hashable
-from typing import NamedTuple
 
-from cqs.limits import MESSAGE_SIZE_MAX
-
-WINDOW_MIN = MESSAGE_SIZE_MAX
-WINDOW_MAX = 7 << 20
-"""The largest window. With the small writes in flight, it adds up to a connection's limit,
-`streams.UNANSWERED_BYTES_MAX`."""
-PERIOD_S = 300.0
-"""The lowest latency is that of this period and the one before it, so that a lasting change becomes normal."""
-
-
-class Rules(NamedTuple):
-    """Holds the sizes of a window, and when a request counts as slow: if it takes `delay_s` longer than twice the
-    lowest latency."""
-
-    least: int
-    first: int
-    most: int
-    step: int
-    delay_s: float
-
-
-LARGE_BYTES = Rules(least=WINDOW_MIN, first=WINDOW_MIN, most=WINDOW_MAX, step=WINDOW_MIN, delay_s=0.025)
-READS = Rules(least=8, first=32, most=256, step=1, delay_s=0.15)
-"""The dirty marks stay fresh while their read takes under a third of a second."""
+WINDOW_MIN, WINDOW_FIRST, WINDOW_MAX = 8, 32, 128
+DELAY_S = 0.025
+"""A request is slow if it takes this much longer than twice the lowest latency."""
+SAMPLES = 4
+PERIOD_S = 60.0
 
 
 class CongestionWindow:
-    """Adapts `size`, the work that may be in flight, to the latency of the requests that it is shown."""
+    """Adapts `size` to the latency of the requests that it is shown."""
 
-    def __init__(self, rules: Rules = LARGE_BYTES) -> None:
-        self._rules = rules
-        self.size: float = rules.first
-        self._is_congested = False
-        self._halved_s = self._period_end_s = -math.inf
+    def __init__(self, size: float = WINDOW_FIRST) -> None:
+        self.size = size
+        self.is_congested = False
+        self._ratios = deque([0.0], SAMPLES)
+        """For each of the last requests, its latency divided by that at which it would be slow."""
+        self._shrunk_s = self._period_end_s = -math.inf
         self._lowest: dict[Hashable, float] = {}
-        self._lowest_before: dict[Hashable, float] = {}
+        self._lowest_of_period: dict[Hashable, float] = {}
 
     def observe(self, route: Hashable, began_s: float, ended_s: float, *, has_failed: bool = False) -> None:
-        """Records the latency of a small request, and halves the window if that shows congestion. The request is
-        compared only with those of the same `route`. One that has failed may be slow, but never sets the lowest
-        latency."""
+        """Records the latency of a request, which is compared only with those of the same `route`. One that has failed
+        may be slow, but never sets the lowest latency."""
         if ended_s >= self._period_end_s:
-            self._lowest, self._lowest_before, self._period_end_s = {}, self._lowest, ended_s + PERIOD_S
+            self._end_period(ended_s)
         latency_s = ended_s - began_s
-        self._lowest[route] = min(math.inf if has_failed else latency_s, self._lowest.get(route, math.inf))
-        lowest_s = min(self._lowest[route], self._lowest_before.get(route, math.inf))
-        self._is_congested = latency_s > 2 * lowest_s + self._rules.delay_s
-        if self._is_congested and began_s >= self._halved_s:
-            self.size, self._halved_s = max(self._rules.least, self.size // 2), ended_s
+        if not has_failed and latency_s < self._lowest_of_period.get(route, math.inf):
+            self._lowest_of_period[route] = latency_s
+            self._lowest[route] = min(latency_s, self._lowest.get(route, math.inf))
+        self._ratios.append(latency_s / (2 * self._lowest.get(route, math.inf) + DELAY_S))
+        ratio = min(self._ratios)
+        self.is_congested = ratio > 1
+        if self.is_congested and began_s >= self._shrunk_s:
+            self.size, self._shrunk_s = max(WINDOW_MIN, self.size / ratio), ended_s
 
-    def grow(self, answered: int) -> None:
-        """Widens the window, unless there is congestion. `answered` is the size of a request that ended while
-        others waited."""
-        if not self._is_congested:
-            self.size = min(self._rules.most, self.size + self._rules.step * answered / self.size)
+    def grow(self, weight: int) -> None:
+        """Widens the window, unless there is congestion. `weight` is that of a request that ended while others
+        waited."""
+        if not self.is_congested:
+            self.size = min(WINDOW_MAX, self.size + weight / self.size)
+
+    def _end_period(self, now_s: float) -> None:
+        """Accepts a latency that lasts as the normal one, but only while the window is at its smallest. Otherwise the
+        queue that this node builds up would become normal, and grow with each period of a long overload."""
+        if self.size < WINDOW_MIN + 1:
+            self._lowest |= self._lowest_of_period
+        self._lowest_of_period, self._period_end_s = {}, now_s + PERIOD_S

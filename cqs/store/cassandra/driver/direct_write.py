@@ -11,8 +11,9 @@ is handled:
                 │    └─────────► any other error, or no answer in time        SENT ───┼─► the driver tries, as it does
                 └── none, or the write is large or does not fit its columns   UNSENT ─┘   for every other statement
 
-These writes are idempotent by their timestamps, so an attempt that was given up may still arrive. The driver asks the
-first replica, and this attempt goes to the last: when one is slow, the driver's attempt is the speculative one.
+These writes are idempotent by their timestamps, so an attempt that was given up may still arrive. It goes to the
+replica with the fewest unanswered requests, so a slow one gets few. The driver's attempt goes to another, and is the
+speculative one. Where there is no other, a repeat would only queue behind the first, which therefore gets more time.
 
 Requests are packed in Cassandra's native protocol, version 4.
 
@@ -36,10 +37,11 @@ import msgspec
 from cassandra.protocol import ErrorMessage, PreparedQueryNotFound, ResultMessage
 
 from cqs.store.cassandra import statements
+from cqs.store.cassandra.driver.connect import is_half_down
 from cqs.store.cassandra.driver.errors import was_never_sent
 from cqs.store.cassandra.driver.reactor import LoopConnection, get_pools, send_over, settle
 from cqs.store.cassandra.driver.refusals import Refusals, is_refusal
-from cqs.store.cassandra.driver.streams import SMALL_REQUEST_BYTES, has_room
+from cqs.store.cassandra.driver.streams import SMALL_REQUEST_BYTES, count_unanswered, has_room
 from cqs.store.cassandra.statements import UNSET, Statement, Write
 
 _EXECUTE, _BATCH = 0x0A, 0x0D
@@ -177,8 +179,9 @@ class DirectWriter:
         self.waiting = 0
         """Attempts in progress."""
 
-    async def write(self, writes: Sequence[Write], profile: str, wait_s: float) -> Attempt:
-        """Tries writes to one partition, at the consistency of the driver's `profile`. Ends within `wait_s`."""
+    async def write(self, writes: Sequence[Write], profile: str, hedge_s: float, wait_s: float) -> tuple[Attempt, Any]:
+        """Tries writes to one partition, at the consistency of the driver's `profile`. Ends within `hedge_s`, or within
+        `wait_s` if the ring has no other host here. Also returns the host that was asked, or None."""
         cluster = self._session.cluster
         consistency, now_us = cluster.profile_manager.profiles[profile].consistency_level, cluster.timestamp_generator()
         try:
@@ -186,7 +189,7 @@ class DirectWriter:
             request = build_request(packed, consistency, now_us)
             partition_key = packed[0][0].partition_key(packed[0][1])
         except (KeyError, *Unpackable):
-            return Attempt.UNSENT
+            return Attempt.UNSENT, None
         pool = self._pool_of(partition_key)
         waiter: asyncio.Future[Attempt] = self._reactor.loop.create_future()
         if (
@@ -195,25 +198,27 @@ class DirectWriter:
             or (len(request.body) > SMALL_REQUEST_BYTES and not has_room(pool))
             or not send_over(pool, request, partial(self._answered, waiter, pool, writes[0].statement))
         ):
-            return Attempt.UNSENT
-        timer = self._reactor.loop.call_later(wait_s, settle, waiter, Attempt.SENT)
+            return Attempt.UNSENT, None
+        is_alone = len(get_pools(self._session)) == 1 and not is_half_down(self._session, self._here)
+        timer = self._reactor.loop.call_later(wait_s if is_alone else hedge_s, settle, waiter, Attempt.SENT)
         self.waiting += 1
         try:
-            return await waiter
+            return await waiter, pool.host
         finally:
             self.waiting -= 1
             timer.cancel()
 
     def _pool_of(self, partition_key: bytes) -> Any:
-        """Returns the driver's pool of the partition's last live replica here; None if there is none."""
+        """Returns the driver's pool of the partition's least busy live replica here; None if there is none."""
+        pools = []
         for host in reversed(self._session.cluster.metadata.get_replicas(self._keyspace, partition_key)):
             if self._excluded and host in self._excluded:
                 continue
             pool = get_pools(self._session).get(host)
             is_live = pool is not None and not pool.is_shutdown and host.is_up
             if is_live and host.datacenter == self._here and not (self._suspects and host in self._suspects):
-                return pool
-        return None
+                pools.append(pool)
+        return pools[0] if len(pools) == 1 else min(pools, key=count_unanswered, default=None)
 
     def _answered(self, waiter: asyncio.Future[Attempt], pool: Any, statement: Statement, answer: object) -> None:
         attempt = classify_response(answer)

@@ -51,8 +51,8 @@ class GivenUp(OperationTimedOut):  # type: ignore[misc]
 
 class SuspectsLast(TokenAwarePolicy):  # type: ignore[misc]
     """Keeps the driver's order of coordinators, replicas first, with the suspects moved to its end. A query with the
-    attribute `may_ask` skips the hosts for which that function is false when their turn comes. No query goes to a host
-    in `excluded`."""
+    attribute `may_ask` skips the hosts for which that function is false when their turn comes. One with a `tried_host`
+    asks that after the others. No query goes to a host in `excluded`."""
 
     def __init__(self, datacenter: str, suspects: Set[Any], excluded: Set[Any] = frozenset()) -> None:
         super().__init__(DCAwareRoundRobinPolicy(datacenter))
@@ -63,6 +63,8 @@ class SuspectsLast(TokenAwarePolicy):  # type: ignore[misc]
         plan: Iterator[Any] = super().make_query_plan(working_keyspace, query)
         if self._excluded and query is not None:
             plan = filterfalse(self._excluded.__contains__, plan)
+        if (tried := getattr(query, "tried_host", None)) is not None:
+            plan = iter(sorted(plan, key=lambda host: host == tried))
         if self._suspects:
             plan = iter(sorted(plan, key=self._suspects.__contains__))
         return filter(query.may_ask, plan) if hasattr(query, "may_ask") else plan

@@ -13,7 +13,7 @@ from cassandra.policies import ConstantSpeculativeExecutionPolicy, SpeculativeEx
 
 HEDGE_S = 0.5
 MARGIN = 3
-"""The delay is at least so many times the latency, and at most so many times HEDGE_S."""
+"""The delay is at least so many times the latency."""
 SAMPLES = 4
 
 
@@ -27,7 +27,7 @@ class Hedging(SpeculativeExecutionPolicy):  # type: ignore[misc]
     def observe(self, latency_s: float) -> None:
         """Records how long a small write took."""
         self._latencies_s.append(latency_s)
-        self.factor = min(MARGIN, max(1.0, MARGIN * min(self._latencies_s) / HEDGE_S))
+        self.factor = max(1.0, MARGIN * min(self._latencies_s) / HEDGE_S)
 
     def new_plan(self, keyspace: str, statement: object) -> Any:
         return ConstantSpeculativeExecutionPolicy(HEDGE_S * self.factor, 1).new_plan(keyspace, statement)

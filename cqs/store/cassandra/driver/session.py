@@ -7,9 +7,8 @@ together get two thirds of `request_ms`, less the time that a write has waited f
 Conditional writes are sent once. Writes of messages and leases are first tried in a cheaper way (`direct_write`),
 within the same time. `failure_detector` keeps all of them from waiting for one node that was lost.
 
-The session measures latency so as not to overload the ring. It times one small write at a time, for `congestion` and
-`hedging`. It also times each vital read, such as that of the dirty marks, and that latency sets how many searches
-for messages and leases may be in flight. The rest wait here, and their queues take turns.
+Requests for messages wait for their turn (`scheduler`). The session times small writes and vital reads, such as that of
+the dirty marks, for `congestion` and `hedging`.
 
 Each host has its own guardrails, so a request that one refuses is sent to one other (`refusals`). A host with a wrong
 clock is sent none (`ring_clock`).
@@ -35,8 +34,6 @@ from cassandra.query import BatchStatement, BatchType
 from cqs.errors import CqsError, OutcomeUnknown, StoreBehind, StoreUnavailable
 from cqs.store.cassandra import statements
 from cqs.store.cassandra.driver.breaker import PROBE_S_MAX, Breaker
-from cqs.store.cassandra.driver.budget import ByteBudget
-from cqs.store.cassandra.driver.congestion import READS, CongestionWindow
 from cqs.store.cassandra.driver.connect import (
     CATALOGUE,
     DECIDE,
@@ -53,16 +50,17 @@ from cqs.store.cassandra.driver.hedging import HEDGE_S
 from cqs.store.cassandra.driver.reactor import get_pools, settle
 from cqs.store.cassandra.driver.refusals import Refusals, is_refusal
 from cqs.store.cassandra.driver.ring_clock import RingClock
+from cqs.store.cassandra.driver.scheduler import Line, Scheduler, Turn
 from cqs.store.cassandra.driver.streams import SMALL_REQUEST_BYTES, has_room
 from cqs.store.cassandra.options import Options
 from cqs.store.cassandra.statements import Decision, Kind, Row, Statement, Write
 from cqs.store.group_commit import CLOSED
-from cqs.util.failures import is_in_background
+from cqs.util.failures import find_work
 
 PREPARE_AT_ONCE = 8
 PAGE_ROWS = 1_000
-READ_WAIT_S_MAX, BACKGROUND_WAIT_S_MAX = 5.0, 30.0
-"""How long a read waits for its turn. A fill that gave up would begin again, and so add to the load."""
+WAIT_S_MAX, BACKGROUND_WAIT_S_MAX = 5.0, 30.0
+"""How long a request waits for its turn. A fill that gave up would begin again, and so add to the load."""
 RETRY_S_MIN = 0.1
 _UNANSWERED = (OperationTimedOut, WriteTimeout, ReadTimeout, NoHostAvailable, ConnectionException)
 
@@ -93,11 +91,7 @@ class Session(ClusterConnection):
         self._direct_writer: DirectWriter | None = None
         self._detector: FailureDetector | None = None
         self._waiting: set[asyncio.Future[list[Any]]] = set()
-        self._window, self._is_timing = CongestionWindow(), False
-        self.large_budget = ByteBudget(self._window, now_s)
-        """The budget of bytes in flight that all writes and reads of large messages share."""
-        self._read_window = CongestionWindow(READS)
-        self._read_budget, self._held_back = ByteBudget(self._read_window, now_s), 0
+        self.scheduler = Scheduler(now_s=now_s)
 
     async def prepare(self) -> None:
         """Prepares the statements that every keyspace can run. Raises StoreUnavailable."""
@@ -169,40 +163,39 @@ class Session(ClusterConnection):
     async def _read(
         self, statement: Statement, values: Sequence[object], profile: str, call: Callable[[], Awaitable[_Answer]]
     ) -> _Answer:
-        """Makes an admitted read. One of `statements.SEARCHES` waits for its queue's turn, unless it needs more than a
-        local quorum: such reads would fill the window when one node hangs."""
-        began_s = self._now_s()
-        if profile == PLAIN and statement in statements.VITAL:
-            has_failed = True
-            try:
-                answer, has_failed = await call(), False
-                return answer
-            finally:
-                self._read_window.observe(statement, began_s, self._now_s(), has_failed=has_failed)
-        if profile != PLAIN or statement not in statements.SEARCHES:
+        """Makes an admitted read, in its turn. One that needs more than a local quorum takes none: such reads would
+        fill the window when one node hangs."""
+        if profile != PLAIN:
             return await call()
-        if self._held_back >= WAITING_MAX:
-            raise StoreUnavailable(f"Cassandra at {self._place} is behind: {WAITING_MAX} reads wait for their turn.")
-        turn = values[0]
+        if statement in statements.SCHEDULED:
+            with await self._wait_for_turn(statement, values):
+                self._breaker.check()
+                return await call()
+        if statement not in statements.VITAL:
+            return await call()
+        began_s, has_failed = self._now_s(), True
+        try:
+            answer, has_failed = await call(), False
+            return answer
+        finally:
+            self.scheduler.window.observe(statement, began_s, self._now_s(), has_failed=has_failed)
+
+    async def _wait_for_turn(self, statement: Statement, values: Sequence[object]) -> Turn:
+        """Waits for the turn of one of `statements.SCHEDULED`. Raises StoreUnavailable."""
+        work, line = find_work(), Line.READS if statement.kind is Kind.READ else Line.DELETES
+        if work is not None and not work.is_urgent:
+            line = Line.BACKGROUND
+        queue, wait_s = values[statements.SCHEDULED[statement]], WAIT_S_MAX if work is None else BACKGROUND_WAIT_S_MAX
         weigh = partial(self._weigh, statements.count_partitions(statement, values))
-        wait_s = BACKGROUND_WAIT_S_MAX if is_in_background() else READ_WAIT_S_MAX
-        self._held_back += 1
         try:
-            weight = await self._read_budget.acquire(turn, weigh, began_s, wait_s)
+            return await self.scheduler.wait_for_turn(line, queue, self._now_s(), wait_s, weigh)
         except StoreBehind as error:  # That would tell the caller that its whole call had no effect.
-            raise StoreUnavailable(f"Cassandra at {self._place} is behind: a read got no turn in time.") from error
-        finally:
-            self._held_back -= 1
-        try:
-            self._breaker.check()
-            return await call()
-        finally:
-            self._read_budget.release(turn, weight)
+            raise StoreUnavailable(f"Cassandra at {self._place} is behind: a request got no turn in time.") from error
 
     def _weigh(self, partitions: int) -> int:
         """Returns how much of the window a read takes. Each partition takes one of Cassandra's threads. But a read gets
         a quarter at most, and its queue half, or the receives would all wait behind one scan."""
-        return min(partitions, int(self._read_window.size) // 4)
+        return min(partitions, int(self.scheduler.window.size) // 4)
 
     async def _ask_time(self, host: Any) -> float:
         statement = statements.READ_NOW
@@ -241,34 +234,45 @@ class Session(ClusterConnection):
         """Writes the statements, and returns once that is durable. Several must have one partition key: they go as an
         unlogged batch, which is then atomic. `since_s` is when the first caller began to wait, by this session's clock;
         now if None."""
+        if writes[0].statement in statements.SCHEDULED:
+            self._breaker.check()
+            with await self._wait_for_turn(writes[0].statement, writes[0].values):
+                await self._time_write(writes, since_s)
+        else:
+            await self._time_write(writes, since_s)
+
+    async def _time_write(self, writes: Sequence[Write], since_s: float | None) -> None:
         profile = PLAIN if statements.MESSAGES.isdisjoint(self._admit(writes)) else MESSAGES
-        if self._is_timing or _is_large(writes):
+        if _is_large(writes):
             await self._write(writes, profile, since_s)
             return
-        began_s, self._is_timing, has_failed = self._now_s(), True, True
+        began_s, has_failed = self._now_s(), True
         try:
             await self._write(writes, profile, since_s)
             has_failed = False
             self._hedging.observe(self._now_s() - began_s)
         finally:
-            self._is_timing = False
-            self._window.observe(
-                profile == MESSAGES and self._options.is_each, began_s, self._now_s(), has_failed=has_failed
-            )
+            route = profile == MESSAGES and self._options.is_each
+            self.scheduler.window.observe(route, began_s, self._now_s(), has_failed=has_failed)
 
     async def _write(self, writes: Sequence[Write], profile: str, since_s: float | None) -> None:
-        began_s, attempt = self._now_s(), Attempt.UNSENT
-        if self._direct_writer is not None and began_s - (since_s or began_s) < self._hedge_s / 2:
-            attempt = await self._direct_writer.write(writes, profile, self._hedge_s * self._hedging.factor)
+        """Writes directly, and then through the driver if that was not confirmed. A write that has already waited skips
+        the first while half of the nodes are down, since it has little time left."""
+        began_s, attempt, host = self._now_s(), Attempt.UNSENT, None
+        is_late = since_s is not None and began_s - since_s >= self._hedge_s / 2
+        if self._direct_writer is not None and not (is_late and self.is_half_down):
+            hedge_s = min(self._hedge_s * self._hedging.factor, self._request_s)
+            attempt, host = await self._direct_writer.write(writes, profile, hedge_s, self._request_s)
         if attempt is Attempt.DONE:
             self._breaker.answered()
             return
-        make = partial(self._build_write, writes)
+        is_first_over = self._now_s() - began_s >= self._request_s - RETRY_S_MIN
         await self._call(
             Kind.WRITE,
             writes[0].statement,
-            make,
+            partial(self._build_write, writes, host),
             profile,
+            tries=1 if is_first_over else 2,
             began_s=began_s,
             since_s=since_s,
             was_sent=attempt is Attempt.SENT,
@@ -314,8 +318,9 @@ class Session(ClusterConnection):
         self._opened()
         return self._prepared[statement].bind(values)
 
-    def _build_write(self, writes: Sequence[Write]) -> Any:
+    def _build_write(self, writes: Sequence[Write], tried: Any) -> Any:
         query = self._joined(writes, is_idempotent=True)
+        query.tried_host = tried
         if _is_large(writes):
             pools = get_pools(self._opened())
             query.may_ask = lambda host: (pool := pools.get(host)) is None or has_room(pool)
@@ -346,10 +351,11 @@ class Session(ClusterConnection):
         was_sent: bool = False,
     ) -> _Answer:
         """Makes up to `tries` attempts, each as long as `_left_s` allows. `began_s` and `was_sent` describe an earlier
-        direct attempt, whose time is taken from the first of these."""
+        direct attempt, whose time is taken from the first of two."""
         now_s = self._now_s()
         began_s = began_s or now_s
-        left_s = max(RETRY_S_MIN, min(self._left_s(began_s, since_s), self._request_s - (now_s - began_s)))
+        used_s = now_s - began_s if tries > 1 else 0.0
+        left_s = max(RETRY_S_MIN, min(self._left_s(began_s, since_s), self._request_s - used_s))
         for tries_left in reversed(range(tries)):
             try:
                 answer = await self._once(

@@ -165,3 +165,8 @@ def has_room(pool: Any) -> bool:
     """Returns whether a request above SMALL_REQUEST_BYTES may be sent over this pool of the driver. Attempts that timed
     out, or that another node answered first, have left their budget and still take up this node's memory."""
     return all(one.is_closed or one.unanswered_bytes < UNANSWERED_BYTES_MAX for one in pool.get_connections())
+
+
+def count_unanswered(pool: Any) -> int:
+    """Returns how many requests over this pool of the driver have no answer yet, also those that were given up."""
+    return sum([one.in_flight for one in pool.get_connections()])

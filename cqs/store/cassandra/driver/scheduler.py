@@ -1,0 +1,202 @@
+"""The scheduler, which decides when each of a node's requests for messages goes to Cassandra.
+
+Cassandra serves requests in the order of their arrival, so all that is in flight delays the heartbeats and every queue.
+Only a window of requests is therefore sent, which follows the latency (`congestion`). The others wait here, where the
+important ones can pass, and where a batch grows until its turn comes:
+
+    heartbeats, marks, the catalogue ─────────────────────────────────────────┐
+    1  deletes and leases; reads for receives and fills ──┐    ┌────────┐     │
+    2  sends; FIFO claims; large messages ────────────────┼──► │ window │ ────┴──► Cassandra
+    3  background work ───────────────────────────────────┘    └────────┘
+
+Each of these kinds of request has a line. The first rank may fill the window, the second only until it is half full,
+and the third until a third. So the consumers' requests find room at once, however many sends wait. A line with nothing
+in flight may always send one request, so none starves, and none waits for another's slow requests. Within a line the
+queues take turns, and none gets more than half of the line's room.
+
+A request gives up at a deadline, and has then had no effect. Scans rely on that to know how late a write can arrive
+(low_water.py).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from bisect import insort
+from collections.abc import Callable, Hashable
+from dataclasses import dataclass, field
+from enum import Enum
+from operator import attrgetter
+
+from cqs.errors import StoreBehind
+from cqs.store.cassandra.driver.congestion import CongestionWindow
+from cqs.util.duty_cycle import DutyCycle
+
+UNIT_BYTES = 64 << 10
+"""So many bytes weigh as much as one more request. The largest window is then within a connection's limit,
+`streams.UNANSWERED_BYTES_MAX`."""
+BEHIND_S = 3.0
+"""New work is refused while earlier work has waited this long."""
+WAITERS_MAX = 4_000
+"""The most requests that wait in one line."""
+_BEHIND = "Cassandra is behind with its work. Nothing was written."
+_SINCE = attrgetter("since_s")
+
+
+class Line(Enum):
+    """A kind of request."""
+
+    DELETES = "deletes, leases, and messages whose send has already written something"
+    READS = "reads for which a call or a fill waits"
+    SENDS = "sends"
+    CLAIMS = "claims of FIFO sends"
+    LARGE = "writes and reads of large messages"
+    BACKGROUND = "work for which nobody waits"
+
+
+_RANKS = {Line.DELETES: 1, Line.READS: 1, Line.SENDS: 2, Line.CLAIMS: 2, Line.LARGE: 2, Line.BACKGROUND: 3}
+
+
+def weigh_bytes(size: int) -> int:
+    """Returns how much of the window a request takes that carries so many bytes."""
+    return 1 + size // UNIT_BYTES
+
+
+@dataclass(slots=True, eq=False)
+class _Waiter:
+    since_s: float
+    weigh: Callable[[], int]
+    granted: asyncio.Future[Turn | None]
+    """Its turn, or None at its deadline."""
+
+
+@dataclass(slots=True, eq=False)
+class _LineState:
+    rank: int
+    weight: int = 0
+    """What the line has in flight."""
+    weights: dict[Hashable, int] = field(default_factory=dict)
+    """The same by queue."""
+    waiters: dict[Hashable, list[_Waiter]] = field(default_factory=dict)
+    """The requests of each queue, oldest first, in the order of the queues' turns."""
+    waiting_count: int = 0
+
+
+class Turn:
+    """The right to have one request in flight. Its holder ends it once, with `end` or as a context manager."""
+
+    __slots__ = ("_queue", "_scheduler", "_state", "weight")
+
+    def __init__(self, scheduler: Scheduler, state: _LineState, queue: Hashable, weight: int) -> None:
+        self._scheduler, self._state, self._queue, self.weight = scheduler, state, queue, weight
+        scheduler._add(state, queue, weight)
+
+    def __enter__(self) -> Turn:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.end()
+
+    def end(self) -> None:
+        """Gives the room to the next requests."""
+        self._scheduler._release(self._state, self._queue, self.weight)
+
+
+class Scheduler:
+    """Gives requests their turns. Belongs to one event loop, and needs no task. A request never waits for a turn while
+    its caller holds one."""
+
+    def __init__(self, window: CongestionWindow | None = None, now_s: Callable[[], float] = time.monotonic) -> None:
+        self.window = window or CongestionWindow()
+        self.saturation = DutyCycle(now_s)
+        """Is on while Cassandra is slow, and requests for which calls wait are held back."""
+        self._now_s = now_s
+        self._states = {line: _LineState(rank) for line, rank in _RANKS.items()}
+        self._background = self._states[Line.BACKGROUND]
+        self._weight = self._waiting_count = 0
+
+    def check(self, line: Line, queue: Hashable) -> None:
+        """Admits new work, or raises StoreBehind if its turn is unlikely to come in time. That is so while the queue's
+        oldest request has waited for BEHIND_S. A queue without one is judged by the queue whose turn is next."""
+        if waiters := self._states[line].waiters:
+            oldest = (waiters.get(queue) or next(iter(waiters.values())))[0]
+            if self._now_s() - oldest.since_s >= BEHIND_S and (queue in waiters or len(waiters) > self.window.size):
+                raise StoreBehind(_BEHIND)
+
+    async def wait_for_turn(
+        self, line: Line, queue: Hashable, since_s: float, wait_s: float, weigh: Callable[[], int] = lambda: 1
+    ) -> Turn:
+        """Returns when the request may be sent. `since_s` is when its call began. `weigh` is asked only then, and
+        returns at least 1. Raises StoreBehind `wait_s` after `since_s`, and at once if too many wait."""
+        state = self._states[line]
+        if not state.waiters and self._has_room(state) and self._has_share(state, queue):
+            return Turn(self, state, queue, weigh())
+        if state.waiting_count + len(state.waiters.get(queue, ())) >= WAITERS_MAX:  # One queue leaves half to others.
+            raise StoreBehind(_BEHIND)
+        loop = asyncio.get_running_loop()
+        waiter = _Waiter(since_s, weigh, loop.create_future())
+        insort(state.waiters.setdefault(queue, []), waiter, key=_SINCE)
+        self._count_waiting(state, 1)
+        self._grant()
+        timer = loop.call_later(since_s + wait_s - self._now_s(), self._expire, state, queue, waiter)
+        try:
+            turn = await asyncio.shield(waiter.granted)
+        except asyncio.CancelledError:
+            self._expire(state, queue, waiter)
+            if unused := waiter.granted.result():
+                unused.end()
+            raise
+        finally:
+            timer.cancel()
+        if turn is None:
+            raise StoreBehind(_BEHIND)
+        return turn
+
+    def _expire(self, state: _LineState, queue: Hashable, waiter: _Waiter) -> None:
+        if not waiter.granted.done():
+            waiter.granted.set_result(None)
+            state.waiters[queue].remove(waiter)
+            if not state.waiters[queue]:
+                del state.waiters[queue]
+            self._count_waiting(state, -1)
+
+    def _release(self, state: _LineState, queue: Hashable, weight: int) -> None:
+        self._add(state, queue, -weight)
+        if self._waiting_count:
+            self.window.grow(weight)
+            self._grant()
+
+    def _grant(self) -> None:
+        """Gives turns while there is room. Of two lines with the same rank, the one with less in flight goes first."""
+        states = [state for state in self._states.values() if state.waiters]
+        while states := [state for state in states if self._has_room(state)]:
+            state = min(states, key=attrgetter("rank", "weight"))
+            for queue in state.waiters:
+                if self._has_share(state, queue):
+                    break
+            else:
+                states.remove(state)
+                continue
+            waiters = state.waiters.pop(queue)
+            waiter = waiters.pop(0)
+            if waiters:
+                state.waiters[queue] = waiters
+            waiter.granted.set_result(Turn(self, state, queue, waiter.weigh()))
+            self._count_waiting(state, -1)
+
+    def _has_room(self, state: _LineState) -> bool:
+        return self._weight < self.window.size / state.rank or not state.weight
+
+    def _has_share(self, state: _LineState, queue: Hashable) -> bool:
+        return state.weights.get(queue, 0) < self.window.size / state.rank / 2
+
+    def _add(self, state: _LineState, queue: Hashable, weight: int) -> None:
+        self._weight += weight
+        state.weight += weight
+        if own := state.weights.pop(queue, 0) + weight:
+            state.weights[queue] = own
+
+    def _count_waiting(self, state: _LineState, change: int) -> None:
+        state.waiting_count += change
+        self._waiting_count += change
+        self.saturation.set(self._waiting_count > self._background.waiting_count)
