@@ -34,6 +34,9 @@ BATCH_STATEMENTS_MAX = 128
 BATCH_WEIGHT_MAX = 1 << 20
 """The maximum size of a batch, in approximate bytes. Cassandra refuses a mutation above half a commit log segment (16
 MiB)."""
+SENDS_PER_UNIT = 2
+"""So many sends in a batch take as much of the scheduler's window as one request. Otherwise a flood would only fill its
+batches, and leave as little of the CPU to consumers as before."""
 SMALL_WEIGHT_MAX = 16 << 10
 PENDING_WEIGHT_MAX = 128 << 20
 """The bytes of unanswered writes above which new ones are refused. A queue's own writes count twice, so it leaves half
@@ -99,8 +102,9 @@ class _Lane:
 
     def weigh_batch(self) -> int:
         """Returns how much of the scheduler's window its next batch takes."""
-        share = min(1.0, BATCH_STATEMENTS_MAX / self.statement_count)
-        return weigh_bytes(min(max(int(share * self.weight), self.entries[0].weight), BATCH_WEIGHT_MAX))
+        count = min(self.statement_count, BATCH_STATEMENTS_MAX)
+        size = min(max(self.weight * count // self.statement_count, self.entries[0].weight), BATCH_WEIGHT_MAX)
+        return max(weigh_bytes(size), count // SENDS_PER_UNIT if self.line is Line.SENDS else 0)
 
 
 class WriteBatcher:

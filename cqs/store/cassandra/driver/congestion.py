@@ -17,9 +17,11 @@ from collections import deque
 from collections.abc import Hashable
 
 WINDOW_MIN, WINDOW_FIRST, WINDOW_MAX = 8, 32, 128
-DELAY_S = 0.025
+DELAY_S = 0.01
 """A request is slow if it takes this much longer than twice the lowest latency."""
 SAMPLES = 4
+LAG_RATE = 1_000
+"""How much the smallest window grows for each second of the event loop's lag."""
 PERIOD_S = 60.0
 
 
@@ -29,6 +31,7 @@ class CongestionWindow:
     def __init__(self, size: float = WINDOW_FIRST) -> None:
         self.size = size
         self.is_congested = False
+        self._floor: float = WINDOW_MIN
         self._ratios = deque([0.0], SAMPLES)
         """For each of the last requests, its latency divided by that at which it would be slow."""
         self._shrunk_s = self._period_end_s = -math.inf
@@ -48,7 +51,13 @@ class CongestionWindow:
         ratio = min(self._ratios)
         self.is_congested = ratio > 1
         if self.is_congested and began_s >= self._shrunk_s:
-            self.size, self._shrunk_s = max(WINDOW_MIN, self.size / ratio), ended_s
+            self.size, self._shrunk_s = max(self._floor, self.size / ratio), ended_s
+
+    def observe_lag(self, lag_s: float) -> None:
+        """Records how late this node's event loop ran a request. That lag is part of every latency. If other work
+        causes it, a smaller window would not end it, and would only starve the queues whose batches can't grow."""
+        self._floor += (min(WINDOW_MAX, WINDOW_MIN + LAG_RATE * lag_s) - self._floor) / 16
+        self.size = max(self.size, self._floor)
 
     def grow(self, weight: int) -> None:
         """Widens the window, unless there is congestion. `weight` is that of a request that ended while others
@@ -59,6 +68,6 @@ class CongestionWindow:
     def _end_period(self, now_s: float) -> None:
         """Accepts a latency that lasts as the normal one, but only while the window is at its smallest. Otherwise the
         queue that this node builds up would become normal, and grow with each period of a long overload."""
-        if self.size < WINDOW_MIN + 1:
+        if self.size < self._floor + 1:
             self._lowest |= self._lowest_of_period
         self._lowest_of_period, self._period_end_s = {}, now_s + PERIOD_S

@@ -9,10 +9,10 @@ important ones can pass, and where a batch grows until its turn comes:
     2  sends; FIFO claims; large messages ────────────────┼──► │ window │ ────┴──► Cassandra
     3  background work ───────────────────────────────────┘    └────────┘
 
-Each of these kinds of request has a line. The first rank may fill the window, the second only until it is half full,
-and the third until a third. So the consumers' requests find room at once, however many sends wait. A line with nothing
-in flight may always send one request, so none starves, and none waits for another's slow requests. Within a line the
-queues take turns, and none gets more than half of the line's room.
+Each of these kinds of request has a line. The lower ranks leave part of the window to the higher ones, so the requests
+of consumers find room however many sends wait. A line with nothing in flight may always send one request, so none
+starves, and none waits for another's slow requests. Within a line the queues take turns, and none gets more than half
+of the line's room.
 
 A request gives up at a deadline, and has then had no effect. Scans rely on that to know how late a write can arrive
 (low_water.py).
@@ -29,7 +29,7 @@ from enum import Enum
 from operator import attrgetter
 
 from cqs.errors import StoreBehind
-from cqs.store.cassandra.driver.congestion import CongestionWindow
+from cqs.store.cassandra.driver.congestion import WINDOW_MIN, CongestionWindow
 from cqs.util.duty_cycle import DutyCycle
 
 UNIT_BYTES = 64 << 10
@@ -68,11 +68,13 @@ class _Waiter:
     weigh: Callable[[], int]
     granted: asyncio.Future[Turn | None]
     """Its turn, or None at its deadline."""
+    granted_s: float = 0.0
 
 
 @dataclass(slots=True, eq=False)
 class _LineState:
-    rank: int
+    reserve: int
+    """How much of the window it leaves to the higher ranks."""
     weight: int = 0
     """What the line has in flight."""
     weights: dict[Hashable, int] = field(default_factory=dict)
@@ -111,7 +113,7 @@ class Scheduler:
         self.saturation = DutyCycle(now_s)
         """Is on while Cassandra is slow, and requests for which calls wait are held back."""
         self._now_s = now_s
-        self._states = {line: _LineState(rank) for line, rank in _RANKS.items()}
+        self._states = {line: _LineState((rank - 1) * WINDOW_MIN) for line, rank in _RANKS.items()}
         self._background = self._states[Line.BACKGROUND]
         self._weight = self._waiting_count = 0
 
@@ -150,6 +152,7 @@ class Scheduler:
             timer.cancel()
         if turn is None:
             raise StoreBehind(_BEHIND)
+        self.window.observe_lag(self._now_s() - waiter.granted_s)
         return turn
 
     def _expire(self, state: _LineState, queue: Hashable, waiter: _Waiter) -> None:
@@ -170,7 +173,7 @@ class Scheduler:
         """Gives turns while there is room. Of two lines with the same rank, the one with less in flight goes first."""
         states = [state for state in self._states.values() if state.waiters]
         while states := [state for state in states if self._has_room(state)]:
-            state = min(states, key=attrgetter("rank", "weight"))
+            state = min(states, key=attrgetter("reserve", "weight"))
             for queue in state.waiters:
                 if self._has_share(state, queue):
                     break
@@ -181,14 +184,15 @@ class Scheduler:
             waiter = waiters.pop(0)
             if waiters:
                 state.waiters[queue] = waiters
+            waiter.granted_s = self._now_s()
             waiter.granted.set_result(Turn(self, state, queue, waiter.weigh()))
             self._count_waiting(state, -1)
 
     def _has_room(self, state: _LineState) -> bool:
-        return self._weight < self.window.size / state.rank or not state.weight
+        return self._weight < self.window.size - state.reserve or not state.weight
 
     def _has_share(self, state: _LineState, queue: Hashable) -> bool:
-        return state.weights.get(queue, 0) < self.window.size / state.rank / 2
+        return state.weights.get(queue, 0) < max(1, self.window.size - state.reserve) / 2
 
     def _add(self, state: _LineState, queue: Hashable, weight: int) -> None:
         self._weight += weight
