@@ -473,6 +473,7 @@ async def _serve_store(process: _Process, backend: Backend, pair: _Pair | None =
         refused = pair.refused if pair else []
         is_interrupted = await stop.interrupts(_fill(engine, loaded, pair, refused))
         readiness = Readiness(backend.check_health, cache, engine.cluster.membership, journal, engine.coherence.expiry)
+        readiness.sources["store"] = wiring.watch_saturation(engine, backend).check
         readiness.sources["damage"] = engine.coherence.damaged.describe_trouble
         readiness.sources["change log"] = lambda: engine.change_log.trouble
         readiness.sources["journal upload"] = lambda: process.uploader.trouble if process.uploader else ""

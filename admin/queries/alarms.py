@@ -16,8 +16,10 @@ from cqs.jobs.worker_report import QUEUE as WORKERS_QUEUE
 from cqs.metrics.declarations import CACHE_TROUBLE
 from cqs.metrics.depths import Depth
 from cqs.metrics.timeseries import Ring
+from cqs.node import saturation
 from cqs.queue import Queue, QueueName
 from cqs.service.shards import status as shard_status
+from cqs.store.coordination import Node
 from cqs.store.election import count_standbys
 from cqs.store.interface import MoveStatus, StoreHost
 from cqs.util.finding import Level
@@ -194,7 +196,8 @@ def _server_alarms(context: RequestContext, problem: str) -> Iterator[Alarm]:
     if problem:
         yield Alarm(DANGER, -1e18, problem)
     for trouble in context.console.about.troubles():
-        yield Alarm(DANGER, -1e17, trouble, context.links.to("/nodes"), "See")
+        if trouble != saturation.TROUBLE:  # The cluster's alarms have one for all such nodes.
+            yield Alarm(DANGER, -1e17, trouble, context.links.to("/nodes"), "See")
     if context.console.engine.waiters.is_draining:
         text = "This node is draining: it tells load balancers to send requests to other nodes."
         yield Alarm(WARNING, -1e18, text, context.links.to("/nodes"), "See")
@@ -232,8 +235,22 @@ def find_cluster_alarms(context: RequestContext, all_nodes: Sequence[LocatedNode
         if node is None:
             yield Alarm(WARNING, -1e18, f"Data centre {datacenter}: no heartbeat from any of its nodes.", path, "See")
         elif node.lost:
-            name = f"{node.name} ({datacenter})" if datacenter else node.name
-            yield Alarm(WARNING, -1e17, f"Node {name} can't reach {', '.join(node.lost)}.", path, "See")
+            text = f"Node {_name_node(datacenter, node)} can't reach {', '.join(node.lost)}."
+            yield Alarm(WARNING, -1e17, text, path, "See")
+    cluster = context.console.engine.cluster
+    yield from _saturation_alarms([*all_nodes, LocatedNode(cluster.datacenter, cluster.membership.me)], path)
+
+
+def _saturation_alarms(nodes: Sequence[LocatedNode], path: str) -> Iterator[Alarm]:
+    """Yields one alarm for all nodes that the store limits. A node may be listed twice."""
+    names = sorted({_name_node(datacenter, node) for datacenter, node in nodes if node and node.is_store_saturated})
+    if names:
+        text = f"{saturation.TROUBLE} This affects {counted(len(names), 'node')}: {cut(', '.join(names), LABEL_MAX)}."
+        yield Alarm(DANGER, -1e17, text, path, "See")
+
+
+def _name_node(datacenter: str, node: Node) -> str:
+    return f"{node.name} ({datacenter})" if datacenter else node.name
 
 
 async def find_topic_alarms(context: RequestContext) -> list[Alarm]:

@@ -11,8 +11,11 @@ effect. Each call holds a permit for some bytes of one of two budgets, `calls` o
 | (a large answer) | its size | `answers` | it is written |
 
 Both budgets are shared fairly (`cqs.util.fair_semaphore`) by account, action, and queue or topic. So a flood of sends
-delays neither another queue, nor the receives or the purge that would relieve its own. Deletes and changes of
+leaves memory for other queues, and for the receives or the purge that would relieve its own. Deletes and changes of
 visibility are urgent, since refusing them would only have the message delivered again.
+
+The budgets bound only memory: the calls that they admit still compete for the store. In Cassandra, it is the scheduler
+that keeps a flood of sends from delaying receives (`cqs.store.cassandra.driver.scheduler`).
 """
 
 from __future__ import annotations

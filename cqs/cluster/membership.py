@@ -250,6 +250,10 @@ class Membership:
         """Announces this load from the next heartbeat on."""
         self.me = msgspec.structs.replace(self.me, load=load)
 
+    def report_saturation(self, is_saturated: bool) -> None:
+        """Announces from the next heartbeat on whether the store limits this node."""
+        self.me = msgspec.structs.replace(self.me, is_store_saturated=is_saturated)
+
     async def leave(self) -> None:
         """Ends this node's membership at once, so that the others need not wait for its heartbeats to expire. It sends
         no more. Raises StoreUnavailable, OutcomeUnknown."""

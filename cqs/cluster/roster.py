@@ -9,8 +9,9 @@ read all heartbeats:
     reads all: C is gone ──────────────► digest 2
                                          digest 2 ──────────────► has digest 1, so it reads all: C is gone
 
-The digest leaves out what changes all the time: the time of a heartbeat, and the load. It expires, so if nobody
-publishes it, as older versions do not, all nodes read all heartbeats.
+The digest leaves out what changes all the time: the time of a heartbeat, and the load. It also leaves out the store's
+saturation, which must cause no reads. It expires, so if nobody publishes it, as older versions do not, all nodes read
+all heartbeats.
 
 Nodes that must not serve together never rely on the digest to see each other. A node whose heartbeat says something
 new, or may have expired, must read all after writing it. So of two nodes, the one that changed last has seen what the
@@ -76,7 +77,8 @@ class Roster:
 
 
 def _strip(node: Node) -> Node:
-    return msgspec.structs.replace(node, beat_ms=0, load=None)
+    """UNSET keeps a field out of the JSON, so a version that lacks the field computes the same digest."""
+    return msgspec.structs.replace(node, beat_ms=0, load=None, is_store_saturated=msgspec.UNSET)
 
 
 def _compute_digest(nodes: Sequence[Node]) -> str:

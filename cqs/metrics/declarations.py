@@ -321,6 +321,12 @@ STORE_SECONDS = _seconds(
     bounds=_STORE_BOUNDS,
 )  # fmt: skip
 STORE_ERRORS = _declare("cqs_store_errors_total", Kind.COUNTER, "Failed calls to the store.", labels=("call",))
+STORE_SATURATION = _declare(
+    "cqs_store_saturation_ratio",
+    Kind.GAUGE,
+    "Share of the last seconds in which calls were held back for Cassandra. It is 0 with other stores, in an outage, "
+    "and while the node's own event loop is late.",
+)
 COMMIT_JOBS = _declare(
     "cqs_commit_jobs", Kind.HISTOGRAM, "Number of writes in one commit (not with Cassandra).",
     bounds=(1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256.0),

@@ -30,13 +30,14 @@ Value = float | int | str
 
 
 class Facts(msgspec.Struct, frozen=True, kw_only=True):
-    """Holds the data for a bean: the traffic of the last ten minutes, the current message counts, and the number of
-    waiting receives."""
+    """Holds the data for a bean: the traffic of the last ten minutes, the current message counts, the number of
+    waiting receives, and for a node its store's saturation."""
 
     recent: Mapping[str, float]
     counts: Counts
     waiting: int
     now_ms: int
+    store_saturation: float = 0.0
 
 
 class Attribute(msgspec.Struct, frozen=True):
@@ -97,6 +98,8 @@ QUEUE_ATTRIBUTES: tuple[Attribute, ...] = (
 _QUEUE_ONLY = ("NumberOfLongPollReceivesForQueue", "MaxWaitTime", "MaxProcessingTime")
 NODE_ATTRIBUTES: tuple[Attribute, ...] = (
     *(one for one in QUEUE_ATTRIBUTES if one.name not in _QUEUE_ONLY),
+    Attribute("StoreSaturation", "The highest `cqs_store_saturation_ratio` of the node's workers.",
+              lambda facts: facts.store_saturation),
     Attribute("NumberOfLongPollReceives", "Long polls waiting on this node.", lambda facts: facts.waiting, True),
     Attribute("NumberOfActivelyPendingLongPollReceives", "The same: a poll ends when its client disconnects.",
               lambda facts: facts.waiting, True),

@@ -38,9 +38,13 @@ class Share(msgspec.Struct, frozen=True, kw_only=True):
     retries: dict[str, int] = {}
     buckets: dict[str, Buckets] = {}
     """The histograms of each queue since the worker's start, by account and name."""
+    store_saturation: float = 0.0
+    """The store's saturation; of several workers, the highest."""
 
 
-def build_share(metrics: NodeMetrics, waiting: Mapping[str, int], waiting_in_all: int, now_s: int) -> Share:
+def build_share(
+    metrics: NodeMetrics, waiting: Mapping[str, int], waiting_in_all: int, now_s: int, store_saturation: float = 0.0
+) -> Share:
     """Returns this worker's share; `waiting`: receives that wait, by account and name of the queue."""
     calls = metrics.calls.by_action
     failed = {action: sum(stats.failures.values()) for action, stats in calls.items()}
@@ -57,6 +61,7 @@ def build_share(metrics: NodeMetrics, waiting: Mapping[str, int], waiting_in_all
         failed=failed,
         retries=dict(metrics.listener.retries),
         buckets={queue_key(one.account, one.name): [one.waits.counts, one.processing.counts] for one in metrics.queues},
+        store_saturation=store_saturation,
     )
 
 
@@ -73,7 +78,7 @@ def together(shares: Iterable[Share]) -> Share:
     failed: Counter[str] = Counter()
     retries: Counter[str] = Counter()
     buckets: dict[str, Buckets] = {}
-    in_all = 0
+    in_all, store_saturation = 0, 0.0
     for share in shares:
         _add(node, share.node)
         for name, recent in share.queues.items():
@@ -85,6 +90,7 @@ def together(shares: Iterable[Share]) -> Share:
         failed.update(share.failed)
         retries.update(share.retries)
         in_all += share.waiting_in_all
+        store_saturation = max(store_saturation, share.store_saturation)
     return Share(
         node=node,
         queues=queues,
@@ -94,6 +100,7 @@ def together(shares: Iterable[Share]) -> Share:
         failed=failed,
         retries=retries,
         buckets=buckets,
+        store_saturation=store_saturation,
     )
 
 

@@ -5,7 +5,8 @@
     degraded   /ready answers 200, `degraded`   a full disk, a Redis that is unreachable, unhealthy or persistent,
                and the reasons (`troubles`)     clock skew, lost heartbeats, a journal that can't be written, a
                                                 Cassandra node that refuses the password or a statement, a lost data
-                                                centre, expired messages that are held, failing background work
+                                                centre, expired messages that are held, failing background work, a
+                                                Cassandra that is the limit
 
 Each degradation is logged once when it begins and once when it ends, even if numbers in its text change meanwhile.
 """

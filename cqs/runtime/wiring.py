@@ -69,12 +69,14 @@ from cqs.metrics.declarations import (
     PIPELINE_FAILURES,
     REPAIR_AGE,
     REQUEST_BYTES,
+    STORE_SATURATION,
     STORE_SIZE,
     UNREAD_BYTES,
 )
 from cqs.metrics.node import Build, NodeMetrics
 from cqs.metrics.timed import timed
 from cqs.node import statistics
+from cqs.node.saturation import SaturationWatch
 from cqs.receipt import Receipts
 from cqs.runtime import backends
 from cqs.runtime.backends import CacheServers
@@ -206,6 +208,14 @@ def build_metrics(config: Config, clock: Clock, backend: Backend) -> NodeMetrics
             metrics.watch(metric, read)
     metrics.store_report = backend.report
     return metrics
+
+
+def watch_saturation(engine: Engine, backend: Backend) -> SaturationWatch:
+    """Builds the watch of the store's saturation, and adds its gauge."""
+    metrics = engine.metrics
+    watch = SaturationWatch(backend.measure_saturation, metrics.loop_lag, engine.cluster.membership, engine.clock)
+    metrics.watch(STORE_SATURATION, watch.measure)
+    return watch
 
 
 def build_tracing(config: Config) -> Tracing | None:

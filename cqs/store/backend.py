@@ -141,6 +141,11 @@ class Backend(ABC):
     def check_health(self) -> Health:
         return Health()
 
+    def measure_saturation(self) -> float:
+        """Returns the share of the last seconds, from 0 to 1, in which calls were held back because the store was busy.
+        It is always 0 if the store has no scheduler."""
+        return 0.0
+
     def poll_failure(self) -> bool:
         """Returns whether writes fail, or have failed since the last call. Only one caller may poll, since a call can
         clear the failure."""

@@ -68,6 +68,8 @@ class Node(msgspec.Struct, frozen=True, kw_only=True):
     load: Report | None = None
     """The load that the node has measured on sharded queues. It is None before the first measurement, and from an older
     version."""
+    is_store_saturated: bool = False
+    """The store limits what the node can serve (`cqs.node.saturation`). An older version never says so."""
 
     @property
     def incarnation(self) -> str:

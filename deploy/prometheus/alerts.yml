@@ -101,6 +101,16 @@ groups:
           summary: "Store calls {{ $labels.call }} of {{ $labels.instance }} fail"
           description: "Calls to the store fail; clients get ServiceUnavailable and retry."
           runbook: docs/guides/alerts.md#cqsstoreerrors
+      - alert: CqsStoreSaturated
+        expr: >-
+          max by (instance) (avg_over_time(cqs_store_saturation_ratio[2m])) > 0.3
+        for: 3m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Cassandra is the limit for {{ $labels.instance }}"
+          description: "Calls wait for Cassandra, and those that can't be served get status 429."
+          runbook: docs/guides/alerts.md#cqsstoresaturated
       - alert: CqsStoreHostsLost
         expr: >-
           max by (instance) (cqs_store_hosts_lost) > 0

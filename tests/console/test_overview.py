@@ -8,6 +8,7 @@ from cqs.admin.console import About
 from cqs.errors import CacheUnavailable, StoreUnavailable
 from cqs.identity import Role
 from cqs.metrics.declarations import CACHE_TROUBLE
+from cqs.node.saturation import TROUBLE
 from cqs.node.statistics import Sampler
 from cqs.queue import QueueName, Redrive
 from cqs.service import queues
@@ -205,6 +206,23 @@ async def test_what_the_node_stands_on_is_told_when_it_is_in_trouble() -> None:
     assert "Node api-2 can't reach 10.0.0.2:6379, 10.0.0.3:6379." in told
     assert "Store and cache unhealthy Nodes 2" in told
     assert "1 cache server is unhealthy" in of_one
+
+
+@pytest.mark.parametrize("is_here_too", [False, True])
+async def test_one_line_names_all_nodes_that_cassandra_limits(is_here_too: bool) -> None:
+    async def nodes() -> list[Node]:
+        others = [Node(name=f"api-{n}", started_ms=1, beat_ms=1, is_store_saturated=n > 1) for n in (1, 2, 3)]
+        return [*others, membership.me]
+
+    desk = await make_desk(about=About(nodes=nodes, troubles=lambda: [TROUBLE] * is_here_too))
+    membership = desk.bench.engine.cluster.membership
+    membership.report_saturation(is_here_too)
+    told = await words(desk)
+    await desk.client.close()
+
+    assert told.count("Cassandra is the limit") == 1
+    assert f"This affects {2 + is_here_too} nodes: " in told
+    assert "api-2, api-3" in told and "api-1" not in told
 
 
 async def test_parts_that_are_well_are_not_told_of(desk: Desk) -> None:

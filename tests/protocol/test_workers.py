@@ -15,6 +15,7 @@ from cqs.api.auth.cors import Origins
 from cqs.api.http.metrics_page import build_metrics_apps
 from cqs.cluster import worker_rpc
 from cqs.cluster.worker_rpc import SocketRpc
+from cqs.metrics.declarations import STORE_SATURATION
 from cqs.node import drain
 from cqs.service.receive import ReceiveRequest, receive
 from cqs.util.frames import framed
@@ -97,6 +98,13 @@ async def test_beans_are_the_nodes(pair: tuple[Measured, Measured]) -> None:
         assert beans["cqs:type=Queue,name=orders"]["RecentNumberOfSends"] == 3
         assert beans["cqs:type=Node"]["RecentNumberOfSends"] == 3
         assert beans["cqs:type=Node"]["CallStats"]["ListQueues"] == 2
+
+
+async def test_the_bean_has_the_highest_saturation_of_the_workers(pair: tuple[Measured, Measured]) -> None:
+    pair[0].bench.engine.metrics.watch(STORE_SATURATION, lambda: 0.25)
+    pair[1].bench.engine.metrics.watch(STORE_SATURATION, lambda: 0.5)
+
+    assert [(await each.beans())["cqs:type=Node"]["StoreSaturation"] for each in pair] == [0.5, 0.5]
 
 
 async def test_scrape_tells_of_each_worker_by_its_label(pair: tuple[Measured, Measured]) -> None:

@@ -21,7 +21,7 @@ from cqs.api.auth.cors import Origins
 from cqs.api.errors import OriginRefused
 from cqs.api.http.responses import SERVER
 from cqs.metrics.collector import exposition, scraped
-from cqs.metrics.declarations import WORKERS
+from cqs.metrics.declarations import STORE_SATURATION, WORKERS
 from cqs.metrics.depths import Depth
 from cqs.metrics.jmx import Bean, BeanCollector, Facts, as_json, node_bean, queue_bean
 from cqs.metrics.timeseries import QUEUE_PEAKS, QUEUE_SUMS, Ring
@@ -97,7 +97,8 @@ class _Pages:
         queues = [engine.registry.get(QueueName(stats.account, stats.name)) for stats in engine.metrics.queues]
         waiting = {queue_key(one.account, one.name): engine.waiters.count(one.uid) for one in queues if one is not None}
         now_s = engine.clock.now_ms() // 1_000
-        return await asyncio.to_thread(build_share, engine.metrics, waiting, len(engine.waiters), now_s)
+        saturation = engine.metrics.watched().get(STORE_SATURATION, 0.0)
+        return await asyncio.to_thread(build_share, engine.metrics, waiting, len(engine.waiters), now_s, saturation)
 
     def _text_of_beans(self, request: web.Request, depths: Sequence[Depth], whole: Share) -> tuple[bytes, str]:
         wanted = request.query.get("qry", "*")
@@ -112,7 +113,13 @@ class _Pages:
         metrics = self._engine.metrics
         now_ms = self._engine.clock.now_ms()
         counts = metrics.depths.totals()
-        facts = Facts(recent=whole.node, counts=counts, waiting=whole.waiting_in_all, now_ms=now_ms)
+        facts = Facts(
+            recent=whole.node,
+            counts=counts,
+            waiting=whole.waiting_in_all,
+            now_ms=now_ms,
+            store_saturation=whole.store_saturation,
+        )
         yield node_bean(whole, facts)
         for depth in depths[:-1]:
             key = queue_key(depth.name.account, depth.name.name)

@@ -109,6 +109,9 @@ class CassandraBackend(Backend):
         hosts = self.report().hosts
         return Health(refusals=[f"Cassandra at {host.address}: {host.refusal}" for host in hosts if host.refusal])
 
+    def measure_saturation(self) -> float:
+        return self.store.session.scheduler.saturation.measure()
+
     def poll_failure(self) -> bool:
         return self.store.take_lease_failures() > 0
 

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections import Counter
+from hashlib import blake2b
 
 import msgspec
 import pytest
 
 from cqs.cluster.membership import NODE_TTL_MS
-from cqs.cluster.roster import DIGEST_TTL_MS, READERS
+from cqs.cluster.roster import DIGEST_TTL_MS, READERS, _compute_digest
 from cqs.coherence.activity import POLL_S
 from cqs.node import statistics
 from cqs.service.shards.status import read_reports
@@ -51,6 +52,22 @@ async def test_a_few_nodes_read_all_heartbeats_each_second():
     for _ in range(10):
         await town.pass_ms(1_000, is_working=False)
         assert sum(not one.roster.is_recalled for one in list_memberships(town)) == READERS
+
+
+async def test_a_saturated_store_adds_no_reads_and_all_learn_of_it_in_their_turn():
+    town = await start_town()
+    list_memberships(town)[0].report_saturation(True)
+    for _ in range(NODES // READERS + 1):
+        await town.pass_ms(1_000, is_working=False)
+        assert sum(not one.roster.is_recalled for one in list_memberships(town)) == READERS
+    assert all(one.nodes[0].is_store_saturated for one in list_memberships(town))
+
+
+def test_a_version_without_saturation_reads_the_heartbeat_and_computes_the_same_digest():
+    fields = [(one.name, one.type) for one in msgspec.structs.fields(Node) if one.name != "is_store_saturated"]
+    heartbeat = msgspec.json.encode(node := Node(name="a", started_ms=1, beat_ms=0, is_store_saturated=True))
+    older = msgspec.json.decode(heartbeat, type=msgspec.defstruct("Node", fields))
+    assert _compute_digest([node]) == blake2b(msgspec.json.encode([older]), digest_size=16).hexdigest()
 
 
 async def test_all_learn_of_a_change_at_their_next_heartbeat():

@@ -136,6 +136,17 @@ CASES = {
         },
         {10: ['instance="a", call="append"'], 60: ['instance="a"'], 61: []},
     ),
+    "CqsStoreSaturated": Case(
+        {
+            'cqs_store_saturation_ratio{instance="flooded", worker="1"}': "0.6x10 0x5",
+            'cqs_store_saturation_ratio{instance="flooded", worker="2"}': "0x16",
+            'cqs_store_saturation_ratio{instance="uneven"}': "0.9 0.2 " * 5 + "0.9 0x5",
+            'cqs_store_saturation_ratio{instance="busy", worker="1"}': "0.2x16",
+            'cqs_store_saturation_ratio{instance="busy", worker="2"}': "0.2x16",
+            'cqs_store_saturation_ratio{instance="paused"}': "0x7 1 0x8",
+        },
+        {2: [], 10: ['instance="flooded"', 'instance="uneven"'], 14: []},
+    ),
     "CqsStoreHostsLost": Case(
         {
             'cqs_store_hosts_lost{instance="a", worker="1"}': "1x10 0",

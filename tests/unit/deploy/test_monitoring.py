@@ -54,7 +54,7 @@ _WORD = re.compile(r"[a-zA-Z_:][a-zA-Z0-9_:]*")
 _NOT_METRICS = {
     "sum", "min", "max", "count", "rate", "delta", "increase", "topk", "histogram_quantile", "last_over_time",
     "absent", "quantile_over_time", "max_over_time", "predict_linear", "by", "on", "and", "or", "unless", "time",
-    "abs", "min_over_time", "bottomk", "sort_desc", "vector", "end",
+    "abs", "avg_over_time", "min_over_time", "bottomk", "sort_desc", "vector", "end",
 }  # fmt: skip
 
 
