@@ -21,6 +21,7 @@ A request gives up at a deadline, and has then had no effect. Scans rely on that
 from __future__ import annotations
 
 import asyncio
+import math
 import time
 from bisect import insort
 from collections.abc import Callable, Hashable
@@ -37,6 +38,8 @@ UNIT_BYTES = 64 << 10
 `streams.UNANSWERED_BYTES_MAX`."""
 BEHIND_S = 3.0
 """New work is refused while earlier work has waited this long."""
+PAUSE_S = 1.5
+"""A ring that answers nothing for so long has paused, and is not merely slow."""
 WAITERS_MAX = 4_000
 """The most requests that wait in one line."""
 _BEHIND = "Cassandra is behind with its work. Nothing was written."
@@ -116,13 +119,17 @@ class Scheduler:
         self._states = {line: _LineState((rank - 1) * WINDOW_MIN) for line, rank in _RANKS.items()}
         self._background = self._states[Line.BACKGROUND]
         self._weight = self._waiting_count = 0
+        self._answered_s = self._resumed_s = -math.inf
+        """When a request last ended while others waited, and when one last did so after a pause."""
 
     def check(self, line: Line, queue: Hashable) -> None:
         """Admits new work, or raises StoreBehind if its turn is unlikely to come in time. That is so while the queue's
-        oldest request has waited for BEHIND_S. A queue without one is judged by the queue whose turn is next."""
-        if waiters := self._states[line].waiters:
+        oldest request has waited for BEHIND_S. A queue without one is judged by the queue whose turn is next. A pause
+        of the ring does not count, since everything may be served as soon as it ends."""
+        waiters = self._states[line].waiters
+        if queue in waiters or len(waiters) > self.window.size:
             oldest = (waiters.get(queue) or next(iter(waiters.values())))[0]
-            if self._now_s() - oldest.since_s >= BEHIND_S and (queue in waiters or len(waiters) > self.window.size):
+            if self._answered_s - max(oldest.since_s, self._resumed_s) >= BEHIND_S:
                 raise StoreBehind(_BEHIND)
 
     async def wait_for_turn(
@@ -166,6 +173,9 @@ class Scheduler:
     def _release(self, state: _LineState, queue: Hashable, weight: int) -> None:
         self._add(state, queue, -weight)
         if self._waiting_count:
+            before_s, self._answered_s = self._answered_s, self._now_s()
+            if self._answered_s - before_s >= PAUSE_S:
+                self._resumed_s = self._answered_s
             self.window.grow(weight)
             self._grant()
 
