@@ -47,7 +47,7 @@ class SuspectCache(Mechanism):
         leases = self.fallback_leases.get_active(shard, now_ms)
         is_slow = not (self.cluster.is_standalone or shard.is_fifo) and self.clock.monotonic_s() - began_s >= LINGER_S
         is_suspect = self.marks.is_suspect(shard) or is_slow
-        may_be_purged = (is_suspect or self.cluster.homes is not None) and self.registry_sync.is_stale(queue.key)
+        may_be_purged = not self.cluster.is_standalone and self.registry_sync.is_stale(queue.key)
         if not (leases or is_suspect or may_be_purged):
             return taken
         try:
