@@ -40,7 +40,7 @@ class BodyReader:
     def __init__(self, session: Session, now_s: Callable[[], float] = time.monotonic) -> None:
         self._now_s = now_s
         self._session = session
-        self._schedulers = defaultdict[str, Scheduler](Scheduler, {PLAIN: session.scheduler})
+        self._schedulers = defaultdict[str, Scheduler](partial(Scheduler, now_s=now_s), {PLAIN: session.scheduler})
         """A scheduler for each of the driver's execution profiles. The rare reads of all replicas wait for a node that
         hangs, and must not hold up the others."""
         self._estimates: OrderedDict[int, int] = OrderedDict()

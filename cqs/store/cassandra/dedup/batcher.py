@@ -28,7 +28,6 @@ takes, and a batch is given up after a time limit rather than a number of refusa
 from __future__ import annotations
 
 import asyncio
-import time
 
 from cqs.clock import Clock
 from cqs.errors import OutcomeUnknown, StoreUnavailable
@@ -165,7 +164,7 @@ class _Round:
     async def _wait_for_turn(self, *, is_first: bool) -> Turn:
         """Waits until the next write may be planned and sent. A plan that waited would have outdated numbers."""
         scheduler = self._session.scheduler
-        turn = await scheduler.wait_for_turn(Line.CLAIMS, self._queue.storage_id, time.monotonic(), ROUND_S_MAX)
+        turn = await scheduler.wait_for_turn(Line.CLAIMS, self._queue.storage_id, scheduler.now_s(), ROUND_S_MAX)
         count = sum(len(call.wanted) for call in self._calls)
         while is_first and self._later and not self._later[0].has_waited:
             if (count := count + len(self._later[0].wanted)) > CLAIMS_MAX:

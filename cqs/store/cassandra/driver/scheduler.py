@@ -115,7 +115,7 @@ class Scheduler:
         self.window = window or CongestionWindow()
         self.saturation = DutyCycle(now_s)
         """Is on while Cassandra is slow, and requests for which calls wait are held back."""
-        self._now_s = now_s
+        self.now_s = now_s
         self._states = {line: _LineState((rank - 1) * WINDOW_MIN) for line, rank in _RANKS.items()}
         self._background = self._states[Line.BACKGROUND]
         self._weight = self._waiting_count = 0
@@ -147,7 +147,7 @@ class Scheduler:
         insort(state.waiters.setdefault(queue, []), waiter, key=_SINCE)
         self._count_waiting(state, 1)
         self._grant()
-        timer = loop.call_later(since_s + wait_s - self._now_s(), self._expire, state, queue, waiter)
+        timer = loop.call_later(since_s + wait_s - self.now_s(), self._expire, state, queue, waiter)
         try:
             turn = await asyncio.shield(waiter.granted)
         except asyncio.CancelledError:
@@ -159,7 +159,7 @@ class Scheduler:
             timer.cancel()
         if turn is None:
             raise StoreBehind(_BEHIND)
-        self.window.observe_lag(self._now_s() - waiter.granted_s)
+        self.window.observe_lag(self.now_s() - waiter.granted_s)
         return turn
 
     def _expire(self, state: _LineState, queue: Hashable, waiter: _Waiter) -> None:
@@ -173,7 +173,7 @@ class Scheduler:
     def _release(self, state: _LineState, queue: Hashable, weight: int) -> None:
         self._add(state, queue, -weight)
         if self._waiting_count:
-            before_s, self._answered_s = self._answered_s, self._now_s()
+            before_s, self._answered_s = self._answered_s, self.now_s()
             if self._answered_s - before_s >= PAUSE_S:
                 self._resumed_s = self._answered_s
             self.window.grow(weight)
@@ -194,7 +194,7 @@ class Scheduler:
             waiter = waiters.pop(0)
             if waiters:
                 state.waiters[queue] = waiters
-            waiter.granted_s = self._now_s()
+            waiter.granted_s = self.now_s()
             waiter.granted.set_result(Turn(self, state, queue, waiter.weigh()))
             self._count_waiting(state, -1)
 
