@@ -46,6 +46,10 @@ class Nodes:
             done(self._outcome, *arguments)
 
 
+class _Query(str):
+    """A bound statement: its text, on which attributes can be set."""
+
+
 class _Session(Session):
     def __init__(self, nodes: Nodes) -> None:
         super().__init__(Options(), lambda: nodes.now_s)
@@ -61,5 +65,5 @@ def session_of(nodes: Nodes) -> Session:
     session._loop = asyncio.get_running_loop()
     session._reactor = build_connection_class(session._loop)
     session._session = cast(Any, nodes)
-    session._prepared = {one: SimpleNamespace(bind=lambda _, text=one.cql: text) for one in cql.ALL}
+    session._prepared = {one: SimpleNamespace(bind=lambda _, text=one.cql: _Query(text)) for one in cql.ALL}
     return session

@@ -47,6 +47,7 @@ EXEMPT = {
     "cqs/api/http/router.py:_shut_down",
     "cqs/node/bootstrap.py:_join",
     "cqs/node/bootstrap.py:_read_queues",
+    "cqs/store/cassandra/write_batcher.py:rest",
     "cqs/runtime/gateway.py:linger",
     "cqs/runtime/gateway.py:serve_term",
     "cqs/server.py:_serve_terms",

@@ -62,6 +62,12 @@ async def yield_until(condition: Callable[[], Any]) -> Any:
     raise _build_failure(condition, result, f"{TURNS_MAX} turns")
 
 
+async def yield_a_while() -> None:
+    """Lets other tasks do all that they can without a timer, before a test checks what they have not done."""
+    for _ in range(20):
+        await asyncio.sleep(0)
+
+
 def _build_failure(condition: Callable[[], Any], result: object, limit: str, detail: object = "") -> AssertionError:
     try:
         source = inspect.getsource(condition).strip()

@@ -11,6 +11,7 @@ import redis
 from cqs.clock import SystemClock
 from cqs.store.cassandra import CassandraStore, schema
 from cqs.store.cassandra import statements as cql
+from cqs.store.cassandra.driver.scheduler import Line
 from tests.cassandra_server import Ring, Tuning, options_of, to_flags
 from tests.drills.node_faults import FAKETIME
 from tests.integration.process import serving
@@ -56,7 +57,7 @@ async def test_the_largest_batches_cause_no_warning(cassandra_ring, keyspace):
                 place, stamp = (size, 0, at, 1), time.time_ns() // 1_000
                 writes.append(cql.Write(cql.INSERT_MESSAGE, (*place, 1, 1, "g", 1, 1, b"", bytes(size), stamp, 60)))
                 writes.append(cql.Write(cql.INSERT_CONFIRMATION, (*place, stamp, 60)))
-            await store.partitions.write((size, 0), writes, [size, 0] * count)
+            await store.partitions.write(Line.SENDS, (size, 0), writes, [size, 0] * count)
     finally:
         await store.close()
 

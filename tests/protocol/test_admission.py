@@ -13,12 +13,14 @@ from botocore.config import Config
 from cqs.api.admission import CALLS_BYTES, PEEK_BYTES, Admission
 from cqs.errors import StoreBehind, StoreUnavailable
 from cqs.limits import MESSAGE_SIZE_MAX
+from cqs.service.topics import fan_out
 from cqs.util.coalescer import BYTES_MAX
 from cqs.util.fair_semaphore import FairSemaphore, Permit
 from tests.engine import make_bench
 from tests.protocol.test_unread_answers import BOTH_LANES
 from tests.protocol.wire import wire
 from tests.protocol.world import FIFO, STANDARD, json_request, make_world, read_answer, until_waiting
+from tests.unit.service.topics.publishing import create_topic, listen
 from tests.waiting import eventually
 
 LARGE = "." * 1_000_000
@@ -102,6 +104,38 @@ async def test_receive_is_shed_without_effect_while_the_store_is_behind(error, a
     assert (refused.status, world.dispatcher.admission.shed_count) == (status, status == 429)
     (message,) = json.loads((await world.json(action, MessageSystemAttributeNames=["All"], **members)).body)["Messages"]
     assert message["Attributes"]["ApproximateReceiveCount"] == "1"
+
+
+@pytest.mark.parametrize(("error", "status"), [(StoreBehind, 429), (StoreUnavailable, 503)])
+@pytest.mark.parametrize("action", ["SendMessage", "SendMessageBatch", "DeleteMessage", "DeleteMessageBatch"])
+async def test_write_is_shed_without_effect_while_the_store_is_behind(action, error, status):
+    world, is_send = await make_world(), action.startswith("Send")
+    handle = await world.handle()
+    entry = {"MessageBody": "tea"} if is_send else {"ReceiptHandle": handle}
+    members = {"Entries": [{"Id": "a"} | entry]} if action.endswith("Batch") else entry
+    world.bench.store.fail("append" if is_send else "delete", error("behind"))
+
+    refused = await world.json(action, QueueUrl=STANDARD, **members)
+
+    assert (refused.status, world.dispatcher.admission.shed_count) == (status, status == 429)
+    assert [one.body for one in await world.bench.stored(world.standard)] == ["held"]
+    assert (await world.json(action, QueueUrl=STANDARD, **members)).status == 200
+
+
+@pytest.mark.parametrize("is_split", [False, True], ids=["one portion", "a portion for each"])
+@pytest.mark.parametrize(("stored", "status"), [(0, 429), (1, 503)])
+async def test_publish_is_shed_only_if_no_copy_was_stored(stored, status, is_split, monkeypatch):
+    world = await make_world(bench=await make_bench())
+    topic = await create_topic(world.bench)
+    queues = [await listen(world.bench, topic, name) for name in "ab"]
+    if is_split:
+        monkeypatch.setattr(fan_out, "_split", lambda parts: [([part], 1) for part in parts])
+    world.bench.store.fail("append", StoreBehind("behind"), times=2, after=stored)
+
+    reply = await world.query("Publish", Version="2010-03-31", TopicArn=topic.arn, Message="tea")
+
+    assert reply.status == status
+    assert sum([len(await world.bench.stored(queue)) for queue in queues]) == stored
 
 
 async def test_messages_are_settled_on_a_node_without_any_room(world):

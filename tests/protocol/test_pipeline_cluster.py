@@ -7,7 +7,7 @@ from unittest import mock
 
 import pytest
 
-from cqs.errors import StoreUnavailable
+from cqs.errors import StoreBehind, StoreUnavailable
 from cqs.store.interface import Wanted
 from tests.cluster import two_nodes
 from tests.protocol.test_pipeline import Site, list_codes
@@ -134,21 +134,13 @@ async def test_a_message_that_is_taken_again_within_a_poll_is_delivered_once_wit
     assert await list_codes([site.offer("DeleteMessage", queue.name, ReceiptHandle=handle)]) == [""]
 
 
-@pytest.mark.parametrize("is_cancelled", [False, True])
-async def test_sends_within_a_commit_delay_share_a_write_and_hold_up_no_other_queue(is_cancelled, monkeypatch):
-    _, node, _, queue = await two_nodes()
-    site, other, elapsed, sends = Site().serve(node), await node.create("other"), asyncio.Event(), []
-    monkeypatch.setattr("cqs.api.commit_delay.CommitDelay.get_s", lambda _, uid: float(uid == queue.uid))
-    monkeypatch.setattr("cqs.api.pipeline.asyncio", mock.Mock(sleep=lambda _: elapsed.wait()))
-    for body in "ab":
-        sends.append(site.send(queue.name, body))
-        assert await list_codes([site.send(other.name)]) == [""]
-    assert await node.stored(queue) == []
-    if is_cancelled:
-        sends.pop().run.cancel()
-        sends = [site.send(queue.name, body) for body in "cd"]
+@pytest.mark.parametrize(("step", "refused"), [("append", slice(0, 2)), ("delete", slice(4, 6))])
+async def test_sends_and_deletes_that_the_store_refuses_are_throttled_without_effect(step, refused):
+    town, node, _, queue = await two_nodes()
+    offer = await prepare_calls(Site().serve(node), node, queue)
+    town.store.fail(step, StoreBehind("behind"))
 
-    elapsed.set()
+    codes = await list_codes(offer())
 
-    assert await list_codes(sends) == ["", ""] and sends[0].run is sends[1].run
-    assert [one.body for one in await node.stored(queue)] == list("cd" if is_cancelled else "ab")
+    assert codes[refused] == list(filter(None, codes)) == ["RequestThrottled"] * 2
+    assert "".join(one.body for one in await node.stored(queue)) == {"append": "cd", "delete": "abcdxx"}[step]

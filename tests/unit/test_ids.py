@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import random
+from collections import Counter
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -61,39 +63,62 @@ def test_two_processes_never_meet_in_the_same_millisecond() -> None:
     assert not {one.next(4) for _ in range(100)} & {two.next(4) for _ in range(100)}
 
 
-def test_sends_of_one_moment_share_a_row_and_others_spread() -> None:
+def make_nodes(count: int) -> tuple[ManualClock, list[ids.Addresses]]:
+    """Returns a clock at the beginning of a row's time, and the addresses of processes that share it."""
     clock = ManualClock()
-    addresses = ids.Addresses(clock, random.Random(1))
-
-    together = {ids.row_of(addresses.next(100)) for _ in range(50)}
-    spread = set()
-    for _ in range(200):
-        clock.advance_ms(ids.ROW_MS)
-        spread.add(ids.row_of(addresses.next(100)))
-
-    assert len(together) == 1
-    assert len(spread) > 50
-    assert max(spread) < 100
+    clock.advance_ms(-clock.now_ms() % ids.ROW_MS)
+    return clock, [ids.Addresses(clock, random.Random(seed)) for seed in range(count)]
 
 
-def test_the_common_row_is_the_same_in_every_process_and_all_rows_take_turns() -> None:
-    clock = ManualClock()
-    nodes = [ids.Addresses(clock, random.Random(seed)) for seed in (1, 2, 3)]
+def test_all_processes_send_to_the_same_row_and_all_rows_take_turns() -> None:
+    clock, nodes = make_nodes(3)
     turns = []
     for _ in range(100):
-        clock.advance_ms(ids.COMMON_ROW_MS)
-        turns.append({ids.row_of(one) for node in nodes for one in node.take(3, 100, is_common=True)})
+        turns.append(rows := set[int]())
+        for step_ms in (ids.ROW_MS - 1, 1):
+            rows |= {ids.row_of(one) for node in nodes for one in node.take(3, 100, "q", len(nodes))}
+            clock.advance_ms(step_ms)
 
     assert sorted(map(list, turns)) == [[row] for row in range(100)]
 
 
-def test_an_address_in_the_common_row_differs_only_by_its_row() -> None:
-    common, random_ = (ids.Addresses(ManualClock(), random.Random(1)) for _ in range(2))
+def test_a_busy_queue_moves_on_at_the_same_time_in_all_processes_and_a_quiet_one_stays() -> None:
+    clock, nodes = make_nodes(2)
+    (first,) = {ids.row_of(node.take(ids.ROW_MESSAGES // 2, 100, "busy", 2)[-1]) for node in nodes}
 
-    pairs = zip(common.take(3, 100, is_common=True), random_.take(3, 100), strict=True)
+    def list_rows(queue: str) -> set[int]:
+        return {ids.row_of(node.take(1, 100, queue, 2)[0]) for node in nodes}
 
-    assert all(0 < (one ^ other) >> ids.INCARNATION_BITS < 1 << ids.ROW_BITS for one, other in pairs)
-    assert common.next() == random_.next()
+    clock.advance_ms(ids.BUSY_ROW_MS - 1)
+    assert list_rows("busy") == {first}
+    clock.advance_ms(1)
+    assert len(list_rows("busy") - {first}) == len(list_rows("busy")) == 1
+    assert list_rows("quiet") == {first}
+
+
+@pytest.mark.parametrize("count", [2, 10, 100])
+def test_a_row_gets_a_bounded_number_of_messages_at_a_time_and_a_busy_queue_uses_all_rows(count: int) -> None:
+    clock, nodes = make_nodes(2)
+    step_ms, used = ids.BUSY_ROW_MS // 2, set[int]()
+    while len(used) < 100 and clock.now_ms() < ManualClock().now_ms() + 101 * ids.ROW_MS:
+        sent = Counter[int]()
+        for _ in range(ids.ROW_MS // step_ms):
+            for node in nodes:
+                sent[ids.row_of(node.take(count, 100, "q", len(nodes))[0])] += count
+            clock.advance_ms(step_ms)
+        assert max(sent.values()) <= ids.ROW_MESSAGES + 2 * len(nodes) * count
+        used |= sent.keys()
+
+    assert used == set(range(100))
+
+
+def test_the_row_changes_nothing_else_in_an_address() -> None:
+    many, one = (ids.Addresses(ManualClock(), random.Random(1)) for _ in range(2))
+
+    pairs = zip(many.take(3, 100), one.take(3), strict=True)
+
+    assert all(first ^ second == ids.row_of(first) << ids.INCARNATION_BITS > 0 for first, second in pairs)
+    assert many.next() == one.next()
 
 
 @given(st.lists(st.tuples(st.integers(1, 1 << 47), st.integers(-5, 5), st.integers(0, (1 << 60) - 1))))

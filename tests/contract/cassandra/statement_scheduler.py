@@ -13,8 +13,7 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from cqs.errors import OutcomeUnknown, StoreUnavailable
-from cqs.store.cassandra.driver.budget import ByteBudget
-from cqs.store.cassandra.driver.congestion import CongestionWindow
+from cqs.store.cassandra.driver.scheduler import Scheduler
 from cqs.store.cassandra.driver.session import Session
 
 _TURNS = 30
@@ -26,33 +25,33 @@ FAULTS = ("refused", "unanswered", "late")
 class ScheduledSession:
     """A store's session. Once it is dead, only the statements that are late still reach Cassandra."""
 
-    scheduler: Scheduler
+    statements: StatementScheduler
     is_dead: bool = False
     paused_until: int = 0
-    large_budget: ByteBudget = field(default_factory=lambda: ByteBudget(CongestionWindow()))
+    scheduler: Scheduler = field(default_factory=Scheduler)
 
     @property
     def datacenter(self) -> str:
-        return self.scheduler.real.datacenter
+        return self.statements.real.datacenter
 
     async def read(self, *arguments):
-        return await self.scheduler.submit(self, partial(self.scheduler.real.read, *arguments), is_write=False)
+        return await self.statements.submit(self, partial(self.statements.real.read, *arguments), is_write=False)
 
     async def pages(self, *arguments):
         yield await self.all(*arguments)
 
     async def all(self, *arguments):
-        return await self.scheduler.submit(self, partial(self.scheduler.real.all, *arguments), is_write=False)
+        return await self.statements.submit(self, partial(self.statements.real.all, *arguments), is_write=False)
 
     async def write(self, writes, since_s=None):
-        await self.scheduler.submit(self, partial(self.scheduler.real.write, writes), is_write=True)
+        await self.statements.submit(self, partial(self.statements.real.write, writes), is_write=True)
 
     async def decide(self, writes):
-        return await self.scheduler.submit(self, partial(self.scheduler.real.decide, writes), is_write=True)
+        return await self.statements.submit(self, partial(self.statements.real.decide, writes), is_write=True)
 
 
 @dataclass(eq=False)
-class Scheduler:
+class StatementScheduler:
     """`fault_share` of the writes meet a fault, and fewer of the reads, which are many."""
 
     real: Session

@@ -386,8 +386,8 @@ class TestAge(OnCassandra):
         for _ in range(12):
             deleted = []
             for _ in range(store.rows):
-                deleted += addresses.take(BURST, store.rows, is_common=True)
-                clock.advance_ms(ids.COMMON_ROW_MS)
+                deleted += addresses.take(BURST, store.rows)
+                clock.advance_ms(ids.BUSY_ROW_MS)
             kept.append(deleted.pop(-1 - len(kept) * BURST))
             await store.append(queue, [Message(address=kept[-1], body="x", sent_ms=ids.ms_of(kept[-1]))])
             for start in range(0, len(deleted), 1_000):

@@ -15,6 +15,7 @@ from cqs.store.cassandra.dedup import batcher
 from cqs.store.cassandra.dedup.batcher import ClaimBatcher
 from cqs.store.cassandra.dedup.in_doubt import InDoubtResolver
 from cqs.store.cassandra.dedup.rows import Call
+from cqs.store.cassandra.driver.scheduler import Line, Scheduler
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.lease_cache import LeaseCache
 from cqs.store.cassandra.statements import Decision, Write
@@ -29,6 +30,7 @@ class Breaking:
 
     def __init__(self) -> None:
         self._is_broken = True
+        self.scheduler = Scheduler()
 
     async def write(self, writes: Sequence[Write], since_s: float = 0.0) -> None:
         if self._is_broken:
@@ -41,12 +43,12 @@ class Breaking:
 
 
 async def test_a_write_that_meets_a_bug_leaves_nobody_waiting() -> None:
-    partitions = WriteBatcher(Breaking().write)
+    partitions = WriteBatcher(Breaking().write, Scheduler())
     writes = [Write(statements.INSERT_LATE, (1,))]
 
     with pytest.raises(TypeError):
-        await partitions.write(("a",), writes)
-    await partitions.write(("a",), writes)
+        await partitions.write(Line.SENDS, ("a",), writes)
+    await partitions.write(Line.SENDS, ("a",), writes)
     await partitions.rest()
 
 
@@ -69,6 +71,7 @@ class Crowded:
 
     def __init__(self, refusals: int) -> None:
         self._left = refusals
+        self.scheduler = Scheduler()
 
     async def decide(self, writes: Sequence[Write]) -> Decision:
         await asyncio.sleep(0)

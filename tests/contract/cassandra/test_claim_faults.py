@@ -28,7 +28,7 @@ from cqs.store.cassandra.driver.session import Session
 from cqs.store.interface import Wanted
 from cqs.testing.clock import ManualClock
 from tests.contract.cassandra.home import OnCassandra
-from tests.contract.cassandra.statement_scheduler import FAULTS, ScheduledSession, Scheduler
+from tests.contract.cassandra.statement_scheduler import FAULTS, ScheduledSession, StatementScheduler
 from tests.contract.store.home import WINDOW_MS, Maker
 from tests.needs import needs
 
@@ -45,7 +45,7 @@ class Race:
 
     def __init__(self, real: Session, seed: int) -> None:
         self._seed, self._rng, self._clock = seed, random.Random(seed), ManualClock()
-        self.scheduler = Scheduler(real, self._rng, self._rng.choice([0.2, 0.4, 0.6]))
+        self.scheduler = StatementScheduler(real, self._rng, self._rng.choice([0.2, 0.4, 0.6]))
         self._queue = Maker(self._clock, secrets.randbits(62)).fifo()
         self._nodes = [self._start_store() for _ in range(STORES)]
         self._appended: dict[int, str] = {}

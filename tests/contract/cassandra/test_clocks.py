@@ -3,14 +3,12 @@ flight, and a write that takes too long must not end up below a mark."""
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator, Sequence
 from typing import Any
 
 import msgspec
 import pytest
 
-from cqs.errors import StoreBehind
 from cqs.queue import Queue
 from cqs.store.cassandra import CassandraStore
 from cqs.store.cassandra import statements as cql
@@ -19,10 +17,8 @@ from cqs.store.cassandra.clock import store_ms
 from cqs.store.cassandra.driver.connect import PLAIN
 from cqs.store.cassandra.low_water import TRAIL_MS
 from cqs.store.cassandra.statements import Statement
-from cqs.store.cassandra.write_batcher import WAIT_S_MAX, WriteBatcher
 from cqs.testing.clock import ManualClock
 from tests.contract.cassandra.home import CassandraHome, OnCassandra
-from tests.contract.cassandra.test_parts import Writer, turns, write
 from tests.contract.cassandra.test_scan import Cassandra, make_scanner
 from tests.contract.store.home import Maker, described, held, lease_of
 from tests.needs import needs
@@ -109,24 +105,3 @@ async def test_a_read_that_takes_long_moves_no_mark_past_what_was_sent_meanwhile
     await marks.rest()
 
     assert marks.floor(queue, 0) == at_of_ms(began_ms - TRAIL_MS)
-
-
-async def test_what_has_waited_too_long_to_be_written_is_given_up() -> None:
-    now_s, writer = 0.0, Writer()
-    partitions = WriteBatcher(writer.write, lambda: now_s)
-    writer.gate.clear()
-    first = asyncio.ensure_future(partitions.write(("a",), [write(1)]))
-    await turns()
-    late = asyncio.ensure_future(partitions.write(("a",), [write(2)]))
-    await turns()
-    now_s = WAIT_S_MAX
-    young = asyncio.ensure_future(partitions.write(("a",), [write(3)]))
-    await turns()
-
-    writer.gate.set()
-    await asyncio.gather(first, young)
-    with pytest.raises(StoreBehind, match="Nothing was written"):
-        await late
-    await partitions.rest()
-
-    assert writer.batches == [[write(1)], [write(3)]]

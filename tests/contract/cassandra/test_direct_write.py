@@ -34,6 +34,7 @@ from tests.cassandra_driver import NO_ANSWER, REQUEST_S, Nodes, session_of
 from tests.contract.cassandra.home import SECONDS_MAX, OnCassandra
 from tests.contract.store.home import Maker, held, lease_of
 from tests.needs import needs
+from tests.waiting import yield_a_while
 
 QUORUM = {"consistency": ConsistencyLevel.LOCAL_QUORUM}
 WRITES = [Write(cql.DELETE_MESSAGE, (1, 2))]
@@ -60,15 +61,18 @@ class Replica:
 
     def __init__(self, datacenter: str = "dc1", *, is_up: bool = True, is_shutdown: bool = False) -> None:
         self.datacenter, self.is_up, self.is_shutdown = datacenter, is_up, is_shutdown
-        self.borrowed = 0
+        self.host, self.in_flight = self, 0
         self.answers: list[Callable[[object], None]] = []
 
+    def get_connections(self) -> list[Replica]:
+        return [self]
+
     def borrow_connection(self, timeout: float) -> tuple[Replica, int]:
-        self.borrowed += 1
+        self.in_flight += 1
         return self, 1
 
     def return_connection(self, _: object) -> None:
-        self.borrowed -= 1
+        self.in_flight -= 1
 
     def send_msg(self, _: object, __: int, answer: Callable[[object], None]) -> None:
         self.answers.append(answer)
@@ -78,50 +82,73 @@ def direct_writer_of(*replicas: Replica, suspects: Iterable[Replica] = ()) -> Di
     column = SimpleNamespace(type=LongType)
     prepared = SimpleNamespace(query_id=b"id", column_metadata=[column] * 2, routing_key_indexes=[0, 1])
     cluster = SimpleNamespace(
-        metadata=SimpleNamespace(get_replicas=lambda *_: replicas),
+        metadata=SimpleNamespace(get_replicas=lambda *_: replicas, all_hosts=lambda: replicas),
         profile_manager=SimpleNamespace(profiles={"": SimpleNamespace(consistency_level=1)}),
         timestamp_generator=lambda: 1,
     )
-    session = SimpleNamespace(cluster=cluster, _pools={one: one for one in replicas})
+    session = SimpleNamespace(cluster=cluster, _pools={one: one for one in replicas if one.is_up})
     reactor = build_connection_class(asyncio.get_running_loop())
     known = dict.fromkeys(cql.FREQUENT, prepared)
     return DirectWriter(session, reactor, known, "cqs", "dc1", set(suspects), set(), Refusals(lambda: 0.0))
 
 
-async def test_the_last_live_replica_of_this_data_centre_is_asked() -> None:
+async def test_a_live_replica_of_this_data_centre_is_asked() -> None:
     replicas = [Replica(), Replica(), Replica(is_up=False), Replica(is_shutdown=True), Replica("dc2")]
 
-    await direct_writer_of(*replicas).write(WRITES, "", 0)
+    await direct_writer_of(*replicas).write(WRITES, "", 0, 0)
 
     assert [len(one.answers) for one in replicas] == [0, 1, 0, 0, 0]
-    assert await direct_writer_of(*replicas[2:]).write(WRITES, "", 0) is Attempt.UNSENT
+    assert await direct_writer_of(*replicas[2:]).write(WRITES, "", 0, 0) == (Attempt.UNSENT, None)
 
 
 async def test_a_replica_that_is_suspected_to_hang_is_not_asked() -> None:
     replicas = [Replica(), Replica(), Replica()]
 
-    await direct_writer_of(*replicas, suspects=replicas[2:]).write(WRITES, "", 0)
+    await direct_writer_of(*replicas, suspects=replicas[2:]).write(WRITES, "", 0, 0)
 
     assert [len(one.answers) for one in replicas] == [0, 1, 0]
+
+
+async def test_the_replica_with_the_fewest_unanswered_requests_is_asked() -> None:
+    replicas = [Replica(), Replica(), Replica()]
+    replicas[0].in_flight, replicas[2].in_flight = 2, 9
+    writer = direct_writer_of(*replicas)
+
+    for _ in range(6):
+        await writer.write(WRITES, "", 0, 0)
+
+    assert [len(one.answers) for one in replicas] == [2, 4, 0]
+
+
+@pytest.mark.parametrize(("others", "is_given_up"), [([], False), ([True], True), ([False], True)])
+async def test_only_the_one_host_of_a_ring_gets_more_time_than_the_hedge(others: list[bool], is_given_up: bool) -> None:
+    writer = direct_writer_of(*[Replica(is_up=is_up) for is_up in others], replica := Replica())
+
+    attempt = asyncio.create_task(writer.write(WRITES, "", 0, SECONDS_MAX))
+    await yield_a_while()
+
+    assert attempt.done() is is_given_up
+    replica.answers[0](ConnectionShutdown("closed"))
+    await attempt
 
 
 async def test_an_attempt_that_was_given_up_holds_its_stream_until_the_answer_comes() -> None:
     replica = Replica()
     writer = direct_writer_of(replica)
 
-    assert await writer.write(WRITES, "", 0) is Attempt.SENT
-    assert (replica.borrowed, writer.waiting) == (1, 0)
+    assert await writer.write(WRITES, "", 0, 0) == (Attempt.SENT, replica)
+    assert (replica.in_flight, writer.waiting) == (1, 0)
 
     await asyncio.to_thread(replica.answers[0], ConnectionShutdown("closed"))
-    assert replica.borrowed == 0
+    assert replica.in_flight == 0
 
 
 def with_direct_writer(nodes: Nodes, first: Callable[[], object]) -> Session:
     """Its direct attempts call `first`, and end without an answer."""
 
-    async def write(*_: object) -> Attempt:
+    async def write(*_: object) -> tuple[Attempt, str]:
         first()
-        return Attempt.SENT
+        return Attempt.SENT, "asked"
 
     session = session_of(nodes)
     session._direct_writer = cast(DirectWriter, SimpleNamespace(write=write, waiting=0))
@@ -139,7 +166,26 @@ async def test_the_time_of_the_direct_attempt_is_taken_from_the_drivers_first() 
     await session.close()
 
 
-async def test_a_write_that_waited_behind_a_slow_one_is_not_sent_to_the_same_replica() -> None:
+async def test_a_direct_attempt_that_had_a_whole_timeout_is_repeated_only_once() -> None:
+    nodes = Nodes((9.0, NO_ANSWER), is_half_down=False)
+    session = with_direct_writer(nodes, lambda: setattr(nodes, "now_s", nodes.now_s + REQUEST_S))
+
+    with pytest.raises(OutcomeUnknown):
+        await session.write(WRITES)
+
+    assert [timeout for _, timeout in nodes.asked] == [REQUEST_S]
+    await session.close()
+
+
+async def test_the_driver_is_told_which_host_the_direct_attempt_has_asked() -> None:
+    nodes = Nodes((0.1, []))
+
+    await with_direct_writer(nodes, lambda: None).write(WRITES)
+
+    assert [query.tried_host for query, _ in nodes.asked] == ["asked"]
+
+
+async def test_a_write_that_has_waited_makes_no_direct_attempt_while_half_of_the_nodes_are_down() -> None:
     nodes = Nodes((0.1, []))
 
     await with_direct_writer(nodes, pytest.fail).write(WRITES, nodes.now_s - HEDGE_S / 2)
@@ -164,11 +210,11 @@ class TestOnARealNode(OnCassandra):
         assert writer is not None
         write = writer.write
 
-        async def noted(writes: Sequence[Write], profile: str, _: float) -> Attempt:
-            attempt = await write(writes, profile, SECONDS_MAX)
+        async def noted(writes: Sequence[Write], profile: str, *_: float) -> tuple[Attempt, Any]:
+            attempt, host = await write(writes, profile, SECONDS_MAX, SECONDS_MAX)
             if writes[0].statement in cql.FREQUENT:
                 found.append(attempt)
-            return attempt
+            return attempt, host
 
         monkeypatch.setattr(store.session, "_hedge_s", SECONDS_MAX)
         monkeypatch.setattr(writer, "write", noted)
@@ -226,8 +272,8 @@ class TestOnARealNode(OnCassandra):
     async def test_a_refusal_after_an_attempt_that_may_arrive_is_an_unknown_outcome(
         self, store: CassandraStore, monkeypatch: pytest.MonkeyPatch, first: Attempt, told: type[Exception]
     ) -> None:
-        async def write(*_: Any) -> Attempt:
-            return first
+        async def write(*_: Any) -> tuple[Attempt, None]:
+            return first, None
 
         session: Session = store.session
         monkeypatch.setattr(session._direct_writer, "write", write)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
+from types import SimpleNamespace
 from typing import Any, cast
 
 import msgspec
@@ -39,7 +40,7 @@ class Driver:
         self._failures = list(failures)
 
     def bind(self, _: object) -> object:
-        return object()
+        return SimpleNamespace()
 
     def execute_async(self, *_: object, **__: object) -> Driver:
         self._error, count = self._failures.pop(0)
@@ -69,7 +70,7 @@ async def test_a_write_of_which_one_attempt_had_no_answer_may_have_happened(
     session._session, session._prepared = cast(Any, driver), {cql.INSERT_LATE: driver}
 
     with pytest.raises(expected):
-        await session.write([Write(cql.INSERT_LATE, ())])
+        await session.write([Write(cql.INSERT_LATE, (1,))])
 
 
 class OnePartitionAway:

@@ -22,6 +22,7 @@ from cqs.store.cassandra.clock import EarlierClock
 from cqs.store.cassandra.deep_scan import FULL_MINUTES, MINUTE_MS, DeepScans
 from cqs.store.cassandra.driver.connect import PLAIN
 from cqs.store.cassandra.driver.errors import TooMuchToRead
+from cqs.store.cassandra.driver.scheduler import Scheduler
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.leases import Leases
 from cqs.store.cassandra.low_water import LowWaterMarks
@@ -51,6 +52,7 @@ class Cassandra:
         self.started_at = 0
         """Where the last query for occupied rows began."""
         self.now = datetime(2100, 1, 1)
+        self.scheduler = Scheduler()
 
     async def read(self, statement: Statement, values: Sequence[Any], profile: str = PLAIN) -> list[tuple[Any, ...]]:
         self.asked[statement] += 1
@@ -85,7 +87,7 @@ def make_scanner(cassandra: Cassandra, clock: ManualClock) -> Scanner:
     session = cast(Session, cassandra)
     time, tombstones = EarlierClock(session, clock), Tombstones(session, clock, Options())
     marks = LowWaterMarks(session, clock, time, tombstones)
-    messages = Messages(session, WriteBatcher(session.write), marks, clock)
+    messages = Messages(session, WriteBatcher(session.write, session.scheduler), marks, clock)
     deep = DeepScans(session, time, tombstones, Rescans(clock), ROWS)
     return Scanner(session, messages, marks, tombstones, deep, clock, ROWS)
 
@@ -93,7 +95,7 @@ def make_scanner(cassandra: Cassandra, clock: ManualClock) -> Scanner:
 def scanner(cassandra: Cassandra, clock: ManualClock, *, is_deep: bool) -> Callable[[], Awaitable[list[int]]]:
     """One node's scans of a queue; each returns the addresses that it finds."""
     rows = make_scanner(cassandra, clock)
-    leases = Leases(rows.session, WriteBatcher(rows.session.write), clock, rows.deep.time)
+    leases = Leases(rows.session, WriteBatcher(rows.session.write, rows.session.scheduler), clock, rows.deep.time)
     queue = Queue(account="0" * 12, name="q", region="r", uid=1, created_ms=clock.now_ms() - 9_000_000, modified_ms=1)
 
     async def run() -> list[int]:

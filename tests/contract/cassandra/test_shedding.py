@@ -1,15 +1,16 @@
-"""A receive whose write Cassandra's budget refuses, from an SDK over HTTP down to a real keyspace."""
+"""A receive whose write gets no turn in time, from an SDK over HTTP down to a real keyspace."""
 
 import asyncio
-import math
 import random
+import time
 from contextlib import closing
 
 import boto3
 import pytest
 
-from cqs.store.cassandra import CassandraStore
-from cqs.store.cassandra.write_batcher import SMALL_IN_FLIGHT_MAX
+from cqs.store.cassandra import CassandraStore, write_batcher
+from cqs.store.cassandra.driver.congestion import WINDOW_MAX
+from cqs.store.cassandra.driver.scheduler import Line
 from tests.contract.cassandra.home import OnCassandra
 from tests.engine import make_bench
 from tests.needs import needs
@@ -28,14 +29,14 @@ class TestShedding(OnCassandra):
         await home.close()
 
     @pytest.mark.parametrize("is_pop", [False, True], ids=["lease of a FIFO receive", "delete of a pop"])
-    async def test_a_refused_write_is_a_429_without_effect_and_the_sdk_retries(self, bench, is_pop):
+    async def test_a_refused_write_is_a_429_without_effect_and_the_sdk_retries(self, bench, is_pop, monkeypatch):
         world = await make_world(bench=bench)
         queue = await bench.create("once", {"cqs:delivery": "single"}) if is_pop else world.fifo
         ordered = {} if is_pop else {"MessageGroupId": "g", "MessageDeduplicationId": "d"}
         await world.json("SendMessage", QueueUrl=queue.name, MessageBody="tea", **ordered)
-        budget, key = bench.store.partitions._budgets[False], queue.storage_id
-        held = await budget.acquire(key, lambda: SMALL_IN_FLIGHT_MAX, 0, 0)
-        overdue = asyncio.create_task(budget.acquire(key, lambda: 1, -math.inf, 600))
+        scheduler = bench.store.session.scheduler
+        held = await scheduler.wait_for_turn(Line.DELETES, "other", time.monotonic(), 600, lambda: WINDOW_MAX)
+        monkeypatch.setattr(write_batcher, "WAIT_S_MAX", 0)
 
         async with world.listening() as door:
             keys = {"aws_access_key_id": "a", "aws_secret_access_key": "b"}
@@ -43,8 +44,8 @@ class TestShedding(OnCassandra):
                 members = {"QueueUrl": queue.name, "MessageSystemAttributeNames": ["All"]}
                 receiving = asyncio.create_task(asyncio.to_thread(sqs.receive_message, **members))
                 await eventually(lambda: world.dispatcher.admission.shed_count)
-                budget.release(key, held)
-                budget.release(key, await overdue)
+                monkeypatch.undo()
+                held.end()
                 answer = await receiving
 
         ((body, attributes),) = [(one["Body"], one["Attributes"]) for one in answer["Messages"]]

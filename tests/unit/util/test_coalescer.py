@@ -1,4 +1,4 @@
-"""Calls of one loop iteration share a run."""
+"""Calls of one loop iteration share a run, and so do calls that wait for the same run to end."""
 
 from __future__ import annotations
 
@@ -6,7 +6,8 @@ import asyncio
 
 import pytest
 
-from cqs.util.coalescer import Coalescer
+from cqs.util.coalescer import Coalescer, SerialCoalescer
+from tests.waiting import yield_a_while
 
 
 class Runs:
@@ -95,3 +96,62 @@ async def test_a_run_is_cancelled_with_the_last_of_its_calls(count):
         await asyncio.gather(call, return_exceptions=True)
 
     assert work.cancelled()
+
+
+async def line_up(coalescer, *parts):
+    """Makes a call for each part, one after the other, while the first run waits for its gate."""
+    run, calls = Runs(), []
+    run.gate.clear()
+    for items in parts:
+        calls.append(asyncio.create_task(coalescer.call(1, items, run)))
+        await yield_a_while()
+    return run, calls
+
+
+async def test_serial_calls_share_the_next_run_and_never_one_that_has_begun():
+    coalescer = SerialCoalescer()
+    run, calls = await line_up(coalescer, "a", "bc", "d")
+    assert await coalescer.call(2, "x", Runs()) == ("X", 0)
+    assert run.seen == ["a"]
+
+    run.gate.set()
+
+    assert await asyncio.gather(*calls) == [("A", 0), ("BCD", 0), ("BCD", 2)]
+
+
+async def test_a_serial_call_that_does_not_fit_waits_for_another_run():
+    run, calls = await line_up(SerialCoalescer(3), "a", "bc", "d", "e", "fghi")
+
+    run.gate.set()
+    await asyncio.gather(*calls)
+
+    assert run.seen == ["a", "bcd", "e", "fghi"]
+
+
+@pytest.mark.parametrize(("parts", "kinds"), [("!ab", [ValueError, tuple, tuple]), ("a!b", [tuple, *[ValueError] * 2])])
+async def test_the_error_of_a_serial_run_reaches_only_its_own_calls(parts, kinds):
+    run, calls = await line_up(coalescer := SerialCoalescer(), *parts)
+
+    run.gate.set()
+
+    assert list(map(type, await asyncio.gather(*calls, return_exceptions=True))) == kinds
+    assert await coalescer.call(1, "c", run) == ("C", 0)
+
+
+@pytest.mark.parametrize(
+    ("cancelled", "begun", "runs"),
+    [([0], 2, ["a", "bc"]), ([1], 1, ["a", "bc"]), ([1, 2], 1, ["a"]), ([0, 1, 2], 1, ["a"])],
+)
+async def test_a_serial_run_ends_or_is_left_out_when_all_its_calls_are_cancelled(cancelled, begun, runs):
+    run, calls = await line_up(coalescer := SerialCoalescer(), *"abc")
+
+    for number in cancelled:
+        calls[number].cancel()
+    await yield_a_while()
+    assert len(run.seen) == begun
+    run.gate.set()
+
+    answers = await asyncio.gather(*calls, return_exceptions=True)
+    assert [number for number, one in enumerate(answers) if not isinstance(one, tuple)] == cancelled
+    assert run.seen == runs
+    assert await coalescer.call(1, "d", run) == ("D", 0)

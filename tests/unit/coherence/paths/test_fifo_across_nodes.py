@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence
+from unittest import mock
 
 import pytest
 
@@ -66,13 +67,12 @@ async def test_the_sender_waits_until_every_node_knows(waited: list[int]) -> Non
     assert waited == [FRESH_S * 1_000, FRESH_S * 1_000 - 500]
 
 
-async def test_a_node_that_has_not_looked_at_the_marks_lately_hands_nothing_out() -> None:
+async def test_a_node_that_could_not_read_the_marks_lately_hands_nothing_out() -> None:
     town, a, b, queue = await two_nodes("orders.fifo")
     await say(a, queue, "7")
     town.clock.advance_ms(2_001)
-    assert await b.bodies(queue) == []
-
-    await town.beat("b")
+    with mock.patch.object(b.engine.cluster.coordination, "dirty_marks", side_effect=StoreUnavailable("behind")):
+        assert await b.bodies(queue) == []
 
     assert await b.bodies(queue) == ["7"]
 

@@ -1,17 +1,17 @@
 """A receive that has turned to a slow store goes back to the cache once that is ready."""
 
 import asyncio
+from unittest import mock
 
 import pytest
 
 from cqs.cache.interface import Residency
-from cqs.coherence.recovery import take_limit
 from cqs.coherence.recovery.fallback import CACHE_POLL_S, CHOOSE_S
 from cqs.errors import CacheUnavailable, StoreUnavailable
 from cqs.sharding.shard import shard_of
 from tests.cluster import Town, two_nodes
 from tests.engine import PATIENCE_S, make_bench
-from tests.waiting import yield_until
+from tests.waiting import yield_a_while, yield_until
 
 BODIES = ["one", "two", "three"]
 
@@ -124,8 +124,7 @@ async def test_a_receive_from_a_slow_store_makes_do_with_the_rows_that_it_has_re
     assert sorted([await bench.bodies(queue) for _ in BODIES]) == [[body] for body in sorted(BODIES)]
 
 
-async def test_concurrent_receives_from_the_store_share_one_look_at_all_rows(monkeypatch):
-    monkeypatch.setattr(take_limit, "FIRST_LIMIT", len(BODIES))
+async def test_concurrent_receives_from_the_store_share_one_look_at_all_rows():
     bench = await make_bench()
     queue = await bench.create("orders")
     bench.cache.cut()
@@ -138,22 +137,74 @@ async def test_concurrent_receives_from_the_store_share_one_look_at_all_rows(mon
         return await occupied(*arguments)
 
     bench.store.occupied = count
-    received = await asyncio.gather(*(bench.receive(queue, 1) for _ in BODIES))
+    received = await asyncio.gather(
+        *(bench.receive(queue, 1, visibility_ms) for visibility_ms in (1_000, 2_000, 3_000))
+    )
 
     assert sorted(one.message.body for (one,) in received) == sorted(BODIES)
     assert len(looks) == 1
 
 
-async def test_a_receive_that_is_cancelled_leaves_the_shared_look_to_another():
+@pytest.mark.parametrize("visibility_ms", [None, 1_000], ids=["next take", "concurrent take"])
+async def test_a_receive_that_is_cancelled_leaves_the_shared_look_to_another(visibility_ms):
     a, _, queue, first, _ = await receive_until("occupied")
-    second = asyncio.create_task(a.bodies(queue))
-    for _ in range(20):
-        await asyncio.sleep(0)
+    second = asyncio.create_task(a.receive(queue, 10, visibility_ms))
+    await yield_a_while()
     assert not second.done()
 
     first.cancel()
 
-    assert sorted(await asyncio.wait_for(second, PATIENCE_S)) == sorted(BODIES)
+    assert sorted(one.message.body for one in await asyncio.wait_for(second, PATIENCE_S)) == sorted(BODIES)
+
+
+async def test_receives_that_arrive_during_a_take_from_the_store_share_the_next():
+    a, _, queue, first, may_end = await receive_until("lease")
+    await a.send(queue, *"abcde")
+    fallback = a.engine.coherence.read_path.without_cache.fallback
+
+    with mock.patch.object(fallback, "take", wraps=fallback.take) as take:
+        later = asyncio.gather(*(a.receive(queue, count) for count in (1, 3, 2, 1)))
+        await yield_a_while()
+        assert not take.called
+        may_end.set()
+        received = [await first, *await later]
+
+    assert (take.call_count, list(map(len, received))) == (1, [3, 1, 3, 1, 0])
+    assert sorted(one.message.body for some in received for one in some) == sorted([*BODIES, *"abcde"])
+
+
+async def test_a_receive_shares_no_take_with_another_visibility_timeout():
+    a, _, queue, first, may_end = await receive_until("lease")
+    await a.send(queue, "a", "b")
+    later = asyncio.gather(*(a.receive(queue, 1, visibility_ms) for visibility_ms in (1_000, 2_000)))
+    await yield_a_while()
+
+    may_end.set()
+
+    await first
+    assert [one.received.hidden_until_ms - a.clock.now_ms() for (one,) in await later] == [1_000, 2_000]
+
+
+async def test_a_crowd_of_receives_makes_one_take_from_the_store_and_leaves_room_for_the_fill(monkeypatch):
+    town, a, b, queue = await two_nodes()
+    await a.send(queue, "one")
+    await town.cache.drop(shard_of(queue))
+    a.engine.coherence.filler.start = lambda queue: None
+    heads = []
+
+    async def hang(*arguments):
+        heads.append(arguments)
+        await asyncio.Future()
+
+    monkeypatch.setattr(town.store, "head", hang)
+    crowd = asyncio.gather(*(a.bodies(queue) for _ in range(30)))
+    await yield_until(lambda: heads)
+    await yield_a_while()
+    assert len(heads) == 1
+
+    await b.engine.coherence.filler.fill(queue)
+
+    assert sorted(await asyncio.wait_for(crowd, PATIENCE_S)) == [[]] * 29 + [["one"]]
 
 
 async def test_a_fill_keeps_what_it_has_read_while_it_waits_for_a_heartbeat_that_is_as_slow(monkeypatch):

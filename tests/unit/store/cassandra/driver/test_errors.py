@@ -1,18 +1,69 @@
-"""The driver's errors that only their text tells apart, as the real driver raises them."""
+"""The driver's errors in the store's words. Those that only their text tells apart are raised by the real driver."""
 
 import socket
 from unittest.mock import Mock
 
 import pytest
-from cassandra.cluster import NoHostAvailable, ResponseFuture
+from cassandra import (
+    ConsistencyLevel,
+    OperationTimedOut,
+    ReadFailure,
+    Unavailable,
+    WriteFailure,
+    WriteTimeout,
+    WriteType,
+)
+from cassandra.cluster import NoConnectionsAvailable, NoHostAvailable, ResponseFuture
 from cassandra.connection import ConnectionShutdown
+from cassandra.protocol import OverloadedErrorMessage
 
 from cqs.clock import SystemClock
+from cqs.errors import CqsError, OutcomeUnknown, StoreUnavailable
 from cqs.store.cassandra import Options
 from cqs.store.cassandra.checks import check_cassandra
-from cqs.store.cassandra.driver.errors import reason_of_node, was_never_sent
+from cqs.store.cassandra.driver.errors import TooMuchToRead, reason_of_node, translate_error, was_never_sent
+from cqs.store.cassandra.statements import Kind
 from tests.tls import certificate
 from tests.unit.store.cassandra.driver.fake_node import FakeNode
+
+ALONE = {"127.0.0.1:1": ConnectionRefusedError(111, "refused")}
+IN_FLIGHT = {"127.0.0.1:1": ConnectionShutdown("closed")}
+OVERLOADED = OverloadedErrorMessage(0x1001, "o", None)
+FAILURES = [
+    (Unavailable("u", required_replicas=2, alive_replicas=1), Kind.WRITE, StoreUnavailable),
+    (Unavailable("u", ConsistencyLevel.SERIAL, 4, 3), Kind.DECIDE, StoreUnavailable),
+    (Unavailable("u", ConsistencyLevel.LOCAL_SERIAL, 2, 1), Kind.DECIDE, StoreUnavailable),
+    (Unavailable("u", ConsistencyLevel.LOCAL_QUORUM, 2, 1), Kind.DECIDE, OutcomeUnknown),
+    (OVERLOADED, Kind.WRITE, StoreUnavailable),
+    (OVERLOADED, Kind.DECIDE, OutcomeUnknown),
+    (NoHostAvailable("n", {"127.0.0.1:1": OVERLOADED}), Kind.DECIDE, OutcomeUnknown),
+    (NoHostAvailable("n", ALONE), Kind.DECIDE, StoreUnavailable),
+    (NoHostAvailable("n", ALONE), Kind.WRITE, StoreUnavailable),
+    (NoHostAvailable("n", {"127.0.0.1:1": NoConnectionsAvailable()}), Kind.WRITE, StoreUnavailable),
+    (NoHostAvailable("n", IN_FLIGHT), Kind.WRITE, OutcomeUnknown),
+    (NoHostAvailable("n", ALONE | {"127.0.0.2:1": OperationTimedOut()}), Kind.WRITE, OutcomeUnknown),
+    (OperationTimedOut(), Kind.WRITE, OutcomeUnknown),
+    (WriteTimeout("w", write_type=WriteType.UNLOGGED_BATCH), Kind.WRITE, OutcomeUnknown),
+    (WriteTimeout("w", write_type=WriteType.CAS), Kind.DECIDE, OutcomeUnknown),
+    (WriteFailure("w", write_type=WriteType.SIMPLE), Kind.WRITE, OutcomeUnknown),
+    (ConnectionShutdown("closed"), Kind.WRITE, OutcomeUnknown),
+    (RuntimeError("a bug"), Kind.WRITE, OutcomeUnknown),
+    (RuntimeError("a bug"), Kind.READ, StoreUnavailable),
+    (NoHostAvailable("n", IN_FLIGHT), Kind.READ, StoreUnavailable),
+    (ReadFailure("READ_TOO_MANY_TOMBSTONES"), Kind.READ, TooMuchToRead),
+    (OperationTimedOut(), Kind.READ, TooMuchToRead),
+]
+
+
+@pytest.mark.parametrize(
+    "error, kind, expected", FAILURES, ids=[f"{type(f[0]).__name__}-{f[1].value}" for f in FAILURES]
+)
+def test_a_drivers_error_is_told_in_the_stores_words(error: Exception, kind: Kind, expected: type[CqsError]) -> None:
+    failure = translate_error(error, kind, "127.0.0.1:9042")
+
+    assert type(failure) is expected
+    assert str(failure).startswith("Cassandra at 127.0.0.1:9042: ")
+    assert "\n" not in str(failure)
 
 
 def send(pool):

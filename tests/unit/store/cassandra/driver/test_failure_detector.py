@@ -181,3 +181,11 @@ def test_suspects_are_asked_last() -> None:
     suspects.add(hosts[0])
 
     assert list(policy.make_query_plan("cqs", Mock())) == [*hosts[1:], hosts[0]]
+
+
+def test_the_host_of_an_earlier_attempt_is_asked_after_the_others_but_before_suspects() -> None:
+    hosts = [Mock(datacenter="dc1", is_up=True) for _ in range(3)]
+    policy = SuspectsLast("dc1", {hosts[1]})
+    policy.populate(Mock(metadata=Mock(get_replicas=lambda *_: hosts)), hosts)
+
+    assert list(policy.make_query_plan("cqs", Mock(tried_host=hosts[0]))) == [hosts[2], hosts[0], hosts[1]]

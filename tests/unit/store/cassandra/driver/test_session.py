@@ -21,7 +21,7 @@ from tests.waiting import yield_until
 TOO_FEW_ANSWERS = WriteTimeout("", required_responses=2, received_responses=1, write_type=WriteType.SIMPLE)
 HUNG_UP = ConnectionShutdown("closed")
 NO_QUORUM = Unavailable("", required_replicas=2, alive_replicas=1)
-WRITE = [Write(cql.INSERT_LATE, ())]
+WRITE = [Write(cql.INSERT_LATE, (1,))]
 
 
 async def outcome_of(call: Any) -> Exception | None:

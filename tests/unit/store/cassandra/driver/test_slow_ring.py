@@ -9,14 +9,20 @@ from cqs.errors import StoreBehind, StoreUnavailable
 from cqs.store.cassandra import Options
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.driver import session as session_module
-from cqs.store.cassandra.driver.congestion import READS
+from cqs.store.cassandra.driver.congestion import SAMPLES as WINDOW_SAMPLES
+from cqs.store.cassandra.driver.congestion import WINDOW_FIRST, WINDOW_MIN
 from cqs.store.cassandra.driver.connect import PLAIN, REPLICAS, make_cluster
 from cqs.store.cassandra.driver.direct_write import Attempt
-from cqs.store.cassandra.driver.hedging import HEDGE_S, SAMPLES
+from cqs.store.cassandra.driver.hedging import HEDGE_S, MARGIN, SAMPLES
+from cqs.store.cassandra.driver.scheduler import Line
 from cqs.store.cassandra.statements import Write
 from cqs.util.failures import Failures, Run, Work, track
 from tests.cassandra_driver import Nodes, session_of
+from tests.unit.store.cassandra.scheduling import measure_room
 from tests.waiting import yield_until
+
+LATE_S = (0.001, *[1.0] * WINDOW_SAMPLES)
+BEAT = [Write(cql.BEAT, ())]
 
 
 class Holding(Nodes):
@@ -55,28 +61,28 @@ async def start_reads(session, queues):
 async def test_reads_yield_to_late_marks_and_get_their_room_back():
     nodes = Holding()
     session = session_of(nodes)
-    await read_marks(session, nodes, 0.001, 1.0, 1.0, 1.0)
+    await read_marks(session, nodes, *LATE_S)
 
     reads = await start_reads(session, range(2_000))
-    assert len(nodes.held) == READS.least
-    await session.write([Write(cql.INSERT_LATE, ())])
+    assert len(nodes.held) == WINDOW_MIN
+    await session.write(BEAT)
     await read_marks(session, nodes, 0.001)
     await nodes.answer_all(reads)
 
     assert [read.result() for read in reads] == [[]] * 2_000
     reads = await start_reads(session, range(2_000))
-    assert len(nodes.held) > READS.first
+    assert len(nodes.held) > WINDOW_FIRST
     await nodes.answer_all(reads)
 
 
 async def test_a_ring_that_has_always_been_far_away_is_not_slow():
     nodes = Holding()
     session = session_of(nodes)
-    await read_marks(session, nodes, 0.3, 0.35, 0.4)
+    await read_marks(session, nodes, 0.3, *[0.4] * WINDOW_SAMPLES)
 
     reads = await start_reads(session, range(100))
 
-    assert len(nodes.held) == READS.first
+    assert len(nodes.held) == WINDOW_FIRST
     await nodes.answer_all(reads)
 
 
@@ -92,7 +98,7 @@ async def test_one_queue_leaves_room_for_the_reads_of_another():
     await nodes.answer_all(reads)
 
 
-@pytest.mark.parametrize("took_s", [(), (0.001, 1.0, 1.0, 1.0)], ids=["quick", "slow"])
+@pytest.mark.parametrize("took_s", [(), LATE_S], ids=["quick", "slow"])
 async def test_a_scan_of_all_partitions_goes_in_parts_and_leaves_room_for_receives(took_s):
     nodes = Holding()
     session = session_of(nodes)
@@ -110,21 +116,21 @@ async def test_a_scan_of_all_partitions_goes_in_parts_and_leaves_room_for_receiv
 
 @pytest.mark.parametrize(("statement", "values"), [(cql.FIND_QUEUE, ("account", "name")), (cql.READ_HOME, (1, 0))])
 async def test_what_a_send_or_a_heartbeat_reads_does_not_wait_for_a_full_window(monkeypatch, statement, values):
-    monkeypatch.setattr(session_module, "READ_WAIT_S_MAX", 0)
+    monkeypatch.setattr(session_module, "WAIT_S_MAX", 0)
     nodes = Holding()
     session = session_of(nodes)
-    reads = await start_reads(session, range(READS.first))
+    reads = await start_reads(session, range(WINDOW_FIRST))
 
     assert await session.read(statement, values) == []
     await nodes.answer_all(reads)
 
 
 async def test_a_fill_waits_for_its_turn_longer_than_a_receive(monkeypatch):
-    monkeypatch.setattr(session_module, "READ_WAIT_S_MAX", 0)
+    monkeypatch.setattr(session_module, "WAIT_S_MAX", 0)
     nodes = Holding()
     session = session_of(nodes)
-    reads = await start_reads(session, range(READS.first))
-    with track(Run(Failures(), Work("fill", ""))):
+    reads = await start_reads(session, range(WINDOW_FIRST))
+    with track(Run(Failures(), Work("fill", "", is_urgent=True))):
         (of_fill,) = await start_reads(session, [1])
 
     with pytest.raises(StoreUnavailable):
@@ -134,6 +140,18 @@ async def test_a_fill_waits_for_its_turn_longer_than_a_receive(monkeypatch):
     assert of_fill.result() == []
 
 
+@pytest.mark.parametrize(("is_urgent", "line"), [(True, Line.READS), (False, Line.BACKGROUND)])
+async def test_background_work_gets_less_room_unless_receives_wait_for_it(is_urgent, line):
+    nodes = Holding()
+    session = session_of(nodes)
+
+    with track(Run(Failures(), Work("work", "", is_urgent))):
+        reads = await start_reads(session, range(2 * WINDOW_FIRST))
+
+    assert len(nodes.held) == measure_room(line, WINDOW_FIRST)
+    await nodes.answer_all(reads)
+
+
 async def test_reads_that_wait_for_every_replica_take_no_room():
     nodes = Holding()
     session = session_of(nodes)
@@ -141,15 +159,15 @@ async def test_reads_that_wait_for_every_replica_take_no_room():
 
     reads += await start_reads(session, range(100))
 
-    assert len(nodes.held) == 100 + READS.first
+    assert len(nodes.held) == 100 + WINDOW_FIRST
     await nodes.answer_all(reads)
 
 
 async def test_a_read_without_a_turn_fails_and_does_not_claim_that_its_call_had_no_effect(monkeypatch):
-    monkeypatch.setattr(session_module, "READ_WAIT_S_MAX", 0)
+    monkeypatch.setattr(session_module, "WAIT_S_MAX", 0)
     nodes = Holding()
     session = session_of(nodes)
-    reads = await start_reads(session, range(READS.first))
+    reads = await start_reads(session, range(WINDOW_FIRST))
 
     with pytest.raises(StoreUnavailable, match="no turn") as raised:
         await session.read(cql.LEASE_MINUTES, (1_000, 0))
@@ -160,16 +178,21 @@ async def test_a_read_without_a_turn_fails_and_does_not_claim_that_its_call_had_
 
 @pytest.mark.parametrize(
     ("took_s", "delay_s"),
-    [([0.7] * SAMPLES, 1.5), ([0.3] * SAMPLES, 0.9), ([0.7, 0.7, 0.01] * 3, HEDGE_S), ([0.7] * 9 + [0.01], HEDGE_S)],
+    [
+        ([0.7] * SAMPLES, MARGIN * 0.7),
+        ([0.3] * SAMPLES, MARGIN * 0.3),
+        ([0.7, 0.7, 0.01] * 3, HEDGE_S),
+        ([0.7] * 9 + [0.01], HEDGE_S),
+    ],
 )
 async def test_a_second_node_is_asked_later_only_while_all_writes_are_slow(took_s, delay_s):
     nodes = Nodes(*[(one, []) for one in took_s], is_half_down=False)
     session = session_of(nodes)
     for _ in took_s:
-        await session.write([Write(cql.INSERT_LATE, ())])
+        await session.write(BEAT)
 
     profile = make_cluster(Options(), hedging=session._hedging).profile_manager.profiles[PLAIN]
     assert profile.speculative_execution_policy.new_plan("cqs", None).next_execution(None) == pytest.approx(delay_s)
-    session._direct_writer = AsyncMock(waiting=0, **{"write.return_value": Attempt.DONE})
-    await session.write([Write(cql.INSERT_LATE, ())])
-    assert session._direct_writer.write.call_args.args[-1] == pytest.approx(delay_s)
+    session._direct_writer = AsyncMock(waiting=0, **{"write.return_value": (Attempt.DONE, None)})
+    await session.write(BEAT)
+    assert session._direct_writer.write.call_args.args[2] == pytest.approx(delay_s)

@@ -1,0 +1,58 @@
+"""The slower Cassandra is, the more FIFO claims share a conditional write."""
+
+import asyncio
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from cqs.errors import StoreBehind
+from cqs.store.cassandra.dedup.batcher import CLAIMS_MAX, ClaimBatcher
+from cqs.store.cassandra.dedup.rows import Call
+from cqs.store.cassandra.driver.congestion import WINDOW_MAX
+from cqs.store.cassandra.driver.scheduler import Line, Scheduler
+from cqs.store.cassandra.statements import Decision
+from cqs.testing.clock import ManualClock
+from tests.contract.store.home import Maker
+from tests.unit.store.cassandra.scheduling import fall_behind
+from tests.waiting import yield_a_while
+
+
+class Claims:
+    """A queue whose claims get no turn until `busy` ends."""
+
+    async def start(self):
+        self.now_s, self._make = 0.0, Maker(ManualClock())
+        scheduler = Scheduler(now_s=lambda: self.now_s)
+        self.session = Mock(scheduler=scheduler, decide=AsyncMock(return_value=Decision(True, [])))
+        self._batcher, self._queue = ClaimBatcher(self.session, None, ManualClock()), self._make.fifo()
+        self.busy = await scheduler.wait_for_turn(Line.CLAIMS, "other", 0, 0, lambda: WINDOW_MAX)
+        return self
+
+    async def add(self, *names):
+        task = asyncio.create_task(self._batcher.claim(Call(self._queue, list(map(self._make.wanted, names)), 1_000)))
+        await yield_a_while()
+        return task
+
+
+@pytest.mark.parametrize(("count", "writes"), [(CLAIMS_MAX - 2, 1), (CLAIMS_MAX - 1, 2)])
+async def test_claims_join_a_batch_until_its_turn_comes_or_it_is_full(count, writes):
+    claims = await Claims().start()
+    calls = [await claims.add("a"), await claims.add("b"), await claims.add(*map(str, range(count)))]
+    claims.session.decide.assert_not_called()
+
+    claims.busy.end()
+
+    sequences = [claim.sequence for answer in await asyncio.gather(*calls) for claim in answer]
+    assert sequences == sorted(set(sequences)) and len(sequences) == count + 2
+    assert claims.session.decide.call_count == writes
+
+
+async def test_a_claim_is_refused_at_once_while_earlier_ones_are_behind():
+    claims = await Claims().start()
+    early = await claims.add("a")
+    await fall_behind(claims, claims.session.scheduler)
+
+    assert isinstance((await claims.add("b")).exception(), StoreBehind)
+
+    claims.busy.end()
+    assert (await early)[0].is_new
