@@ -15,6 +15,7 @@ import math
 from collections import deque
 from collections.abc import Awaitable, Callable, Hashable, Sequence
 from contextlib import suppress
+from contextvars import Context, copy_context
 from typing import Any, TypeVar
 
 from cqs.util.eager import Run, run_eagerly
@@ -72,8 +73,8 @@ class SerialCoalescer:
 
     def __init__(self, items_max: float = math.inf) -> None:
         self._items_max = items_max
-        self._lines: dict[Hashable, deque[tuple[_Group, _Work]]] = {}
-        """The groups of each key. The first is running."""
+        self._lines: dict[Hashable, deque[tuple[_Group, _Work, Context]]] = {}
+        """The groups of each key. The first is running. Each runs in the context of its first call."""
 
     async def call(
         self, key: Hashable, items: Sequence[Item], run: Callable[[Sequence[Item]], Awaitable[Result]]
@@ -81,7 +82,7 @@ class SerialCoalescer:
         """Has the contract of `Coalescer.call`. `run` must not make a call with the same key."""
         line, waiter = self._lines.setdefault(key, deque()), asyncio.get_running_loop().create_future()
         if len(line) < 2 or len(line[-1][0].items) + len(items) > self._items_max:
-            line.append((_Group([], 0), run))
+            line.append((_Group([], 0), run, copy_context()))
         group = line[-1][0]
         start = len(group.items)
         group.items.extend(items)
@@ -95,8 +96,8 @@ class SerialCoalescer:
         while line and line[0][0].is_abandoned():
             line.popleft()
         if line:
-            group, run = line[0]
-            group.run = run_eagerly(self._answer(key, group, run), asyncio.get_running_loop())
+            group, run, context = line[0]
+            group.run = context.run(run_eagerly, self._answer(key, group, run), asyncio.get_running_loop())
         else:
             del self._lines[key]
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from contextvars import ContextVar
 
 import pytest
 
@@ -155,3 +156,17 @@ async def test_a_serial_run_ends_or_is_left_out_when_all_its_calls_are_cancelled
     assert [number for number, one in enumerate(answers) if not isinstance(one, tuple)] == cancelled
     assert run.seen == runs
     assert await coalescer.call(1, "d", run) == ("D", 0)
+
+
+async def test_a_serial_run_has_the_context_of_its_own_call():
+    coalescer, caller = SerialCoalescer(), ContextVar("caller")
+
+    async def run(_):
+        await asyncio.sleep(0)
+        return caller.get()
+
+    async def call(name):
+        caller.set(name)
+        return (await coalescer.call("key", (), run))[0]
+
+    assert await asyncio.gather(call("background"), call("client")) == ["background", "client"]

@@ -199,7 +199,9 @@ class Scheduler:
             self._count_waiting(state, -1)
 
     def _has_room(self, state: _LineState) -> bool:
-        return self._weight < self.window.size - state.reserve or not state.weight
+        """One heavy request of a lower rank may exceed its room, but can't take the first rank's part."""
+        own_min = 1 if state.reserve else WINDOW_MIN / 2
+        return self._weight < self.window.size - state.reserve or state.weight < own_min
 
     def _has_share(self, state: _LineState, queue: Hashable) -> bool:
         return state.weights.get(queue, 0) < max(1, self.window.size - state.reserve) / 2

@@ -7,7 +7,7 @@ import pytest
 
 from cqs.errors import StoreBehind
 from cqs.store.cassandra.driver import scheduler as scheduler_module
-from cqs.store.cassandra.driver.congestion import WINDOW_FIRST, WINDOW_MAX
+from cqs.store.cassandra.driver.congestion import WINDOW_FIRST, WINDOW_MAX, WINDOW_MIN
 from cqs.store.cassandra.driver.scheduler import BEHIND_S, PAUSE_S, Line, Scheduler
 from cqs.util.duty_cycle import MEMORY_S
 from tests.unit.store.cassandra.scheduling import FixedWindow, fall_behind, measure_room, measure_share
@@ -70,7 +70,7 @@ async def test_room_that_comes_free_goes_to_the_highest_rank(requests):
     assert [task.done() for task in requests.tasks[-2:]] == [False, True]
 
 
-@pytest.mark.parametrize("line", [line for line in Line if line is not Line.DELETES])
+@pytest.mark.parametrize("line", [line for line in Line if line not in (Line.DELETES, Line.READS)])
 async def test_every_line_makes_progress_while_the_window_is_full(requests, line):
     await requests.ask(Line.DELETES, range(2 * SIZE))
     requests.turns.clear()
@@ -193,3 +193,10 @@ async def test_the_store_is_the_limit_while_calls_wait_for_it(requests, line, sh
     requests.now_s += MEMORY_S
 
     assert requests.scheduler.saturation.measure() == pytest.approx(share / math.e)
+
+
+@pytest.mark.parametrize("flooded", [Line.SENDS, Line.LARGE, Line.READS])
+async def test_requests_that_fill_the_window_alone_leave_room_for_several_deletes(requests, flooded):
+    await requests.ask(flooded, range(SIZE), weight=SIZE)
+
+    assert await requests.ask(Line.DELETES, range(SIZE)) == WINDOW_MIN / 2
