@@ -28,6 +28,8 @@ CALLS = (
 TRAP_S = 3.0
 """A trap that no node has sprung by then strikes any node."""
 STALL_PERIOD_S = 5.0
+SLOW_STORE_RATES = (1, 3, 8, 25)
+"""Requests a second."""
 
 
 @contextmanager
@@ -204,6 +206,17 @@ def disturb_store(world: Simulation, node: SimulatedNode):
 
 
 @contextmanager
+def slow_store(world: Simulation, node: SimulatedNode):
+    """Needs a plan with a `store_rate`."""
+    span = Call(queue="", began=world.loop.ms)
+    for name in world.nodes:
+        world.history.touches[name].append(span)
+    with _holding(world.stores[node.datacenter].limits, world.rng.choice(SLOW_STORE_RATES)):
+        yield
+    span.ended = world.loop.ms
+
+
+@contextmanager
 def disturb_cache(world: Simulation, node: SimulatedNode):
     with _holding(world.network.cache_weather, _draw_weather(world)):
         yield
@@ -231,7 +244,7 @@ FAULTS = [
 ]  # fmt: skip
 _ADDED_BY_PLANS = (
     part_datacenters, move_traffic, kill_leader, stall_and_flush, stall_caches, revert_cache, promote_replica,
-    switch_proxy,
+    switch_proxy, slow_store,
 )  # fmt: skip
 _BY_NAME = {fault.__name__: fault for fault in (*FAULTS, *_ADDED_BY_PLANS)}
 

@@ -29,6 +29,7 @@ from cqs.util.failures import HANG, STORE, Failures
 from cqs.util.loops import Loop
 from tests.simulation.api import Api
 from tests.simulation.cache import LinkConnector
+from tests.simulation.capacity import ScheduledLink, ScheduledStore
 from tests.simulation.journal import JournalListener
 from tests.simulation.loop import Process
 from tests.simulation.store import PARTITIONS, SimulatedCoordination, SimulatedGlobalStore, SimulatedStore, StoreLink
@@ -106,9 +107,13 @@ class SimulatedNode:
 
     async def _serve(self) -> None:
         world = self._world
-        link = StoreLink(world.keyspace, self.datacenter, self.name)
-        async with contextlib.AsyncExitStack() as stack:
+        if server := world.stores.get(self.datacenter):
+            link = ScheduledLink(world.keyspace, self.datacenter, self.name, server)
+            store = ScheduledStore(link, self.clock)
+        else:
+            link = StoreLink(world.keyspace, self.datacenter, self.name)
             store = SimulatedStore(link, self.clock)
+        async with contextlib.AsyncExitStack() as stack:
             await store.open()
             stack.push_async_callback(store.close)
             engine = await self._build_engine(store, link, stack)

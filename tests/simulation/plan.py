@@ -10,6 +10,7 @@ from tests.simulation.faults import CALLS, FAULTS
 
 STANDARD, FIFO, POOL = "orders", "ledger.fifo", "jobs"
 BY_TAG, BY_POP = "tag", "pop"
+STORE_RATE = 2_000
 
 
 @dataclass(frozen=True)
@@ -65,6 +66,9 @@ class Plan:
     lost_share: float = 0.0
     """Of answers, those that do not reach their client. With any, the clients retry as the SDKs do."""
     is_retry_dedup_on: bool = True
+    store_rate: int = 0
+    """The requests a second that the store serves while no fault slows it (`capacity`); 0 = any number."""
+    rows: int = 3
 
     @property
     def is_each(self) -> bool:
@@ -80,6 +84,7 @@ def draw_plan(seed: int) -> Plan:
         plan = replace(plan, faults=faults, operations=12, lengths_s=(0.5, 7.0, 14.0))
     plan = _add_retention(random.Random(f"retention {seed}"), plan)
     plan = _add_cache_faults(random.Random(f"cache faults {seed}"), plan)
+    plan = _add_slow_store(random.Random(f"slow store {seed}"), plan)
     plan = _add_retries(random.Random(f"retries {seed}"), plan)
     kind = rng.random()
     if kind < 0.6:
@@ -94,6 +99,13 @@ def draw_plan(seed: int) -> Plan:
 def _add_cache_faults(rng: random.Random, plan: Plan) -> Plan:
     added = [name for name in ("stall_caches", "revert_cache", "promote_replica", "switch_proxy") if rng.random() < 0.2]
     return replace(plan, faults=(*plan.faults, *added))
+
+
+def _add_slow_store(rng: random.Random, plan: Plan) -> Plan:
+    if plan.datacenters > 1 or rng.random() < 0.85:
+        return plan
+    lengths_s = (*plan.lengths_s, 7.0)
+    return replace(plan, store_rate=STORE_RATE, faults=(*plan.faults, *["slow_store"] * 3), lengths_s=lengths_s)
 
 
 def _add_retries(rng: random.Random, plan: Plan) -> Plan:

@@ -59,7 +59,7 @@ class StoreLink:
             network.touch(node)
             fate = rng.choice((Fate.REFUSED, Fate.LOST))
         if fate in (Fate.FINE, Fate.SLOW, Fate.UNANSWERED):
-            result = self._apply(name, args, work)
+            result = self.apply(name, args, work)
             if network.traps:
                 await network.spring_traps(node, name, is_after=True)
             if is_answer_late:
@@ -73,21 +73,21 @@ class StoreLink:
             await asyncio.sleep(rng.random() * TIMEOUT_S)
         raise (StoreUnavailable if fate is Fate.REFUSED or name in READS else OutcomeUnknown)(f"{name}: {fate.value}")
 
-    def _apply(self, name: str, args: tuple, work):
+    def apply(self, name: str, args: tuple, work):
+        """Runs `work()`, and traces it."""
         result = work()
         self.keyspace.network.trace.add(self._node, f"store.{name}", args, result)
         return result
 
     async def _apply_late(self, delay_s: float, name: str, args: tuple, work) -> None:
         await asyncio.sleep(delay_s)
-        self._apply(f"{name} (torn)", args, work)
+        self.apply(f"{name} (torn)", args, work)
 
 
 class SimulatedStore:
-    rows = Replica.rows
-
     def __init__(self, link: StoreLink, clock: Clock) -> None:
         self._link, self._replica, self._clock = link, link.replica, clock
+        self.rows = link.replica.rows
         self.reads_confirm = not link.keyspace.is_each
         self._is_open = False
         self._buffers = LeaseBuffers(self._write_leases)
@@ -212,8 +212,8 @@ class SimulatedStore:
         self._handed_us = max(self._handed_us + 1, self._clock.now_ms() * 1_000)
         return [replace(one, handed_us=self._handed_us) for one in leases]
 
-    async def _write_leases(self, _: int, leases) -> None:
-        await self._call("lease", (leases,), lambda: self._link.write(Replica.lease, None, leases))
+    async def _write_leases(self, storage_id: int, leases) -> None:
+        await self._call("lease", (leases, storage_id), lambda: self._link.write(Replica.lease, None, leases))
 
     async def create(self, queue):
         return await self._define("create", queue)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import random
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from functools import partial
@@ -22,6 +22,7 @@ from cqs.queue import QueueName
 from cqs.service.shards.rules import read_sla
 from tests.simulation import faults, progress
 from tests.simulation.cache import CacheHost
+from tests.simulation.capacity import StoreServer
 from tests.simulation.checks import Violation, find_violations
 from tests.simulation.clients import ACCOUNT, Clients
 from tests.simulation.history import History
@@ -44,8 +45,6 @@ _RARER_POLLS = {
     "cqs.node.statistics.LAG_PERIOD_S": 60.0,
 }
 """Idle polls would take most of the time."""
-_BUSY_NODES = {"cqs.api.commit_delay.SIBLINGS_MIN": 0}
-"""A run has too few queues for a commit delay."""
 _HASTY_DRAIN = {"cqs.service.shards.drain.GRACE_MS": 0, "cqs.service.shards.drain.STEP_S": 0.3}
 
 
@@ -62,7 +61,9 @@ class Simulation:
         names = [f"dc{number + 1}" for number in range(plan.datacenters)]
         self.keyspace = Keyspace(self.network, {name: self.make_clock() for name in names}, Process(loop).start)
         self.keyspace.lag_ms, self.keyspace.is_each = plan.lag_ms, plan.is_each
+        self.stores = {name: StoreServer(plan.store_rate, self.keyspace.start) for name in names if plan.store_rate}
         for replica in self.keyspace.replicas.values():
+            replica.rows = plan.rows
             replica.on_lease = lambda datacenter, lease: history.record_lease(datacenter, lease, loop.ms)
         self.hosts = {name: [self._make_host(name, number) for number in range(plan.servers + 1)] for name in names}
         """The last of each data centre is not configured, and may be added."""
@@ -123,15 +124,20 @@ class Simulation:
                 return
         raise AssertionError(f"A node does not start: {self._list_errors()}")
 
-    async def play(self) -> list[Violation]:
-        await self.start_nodes()
-        clients = [Clients(self, name) for name in self.plan.queues]
+    async def start_clients(self, kind: type[Clients] = Clients) -> tuple[list[Clients], list, list]:
+        """Creates the queues. Returns their clients, and the tasks of the producers and of the consumers."""
+        clients = [kind(self, name) for name in self.plan.queues]
         for some in clients:
             await some.create_queues()
         producers = [asyncio.ensure_future(work) for some in clients for work in some.list_producers()]
         consumers = [asyncio.ensure_future(work) for some in clients for work in some.list_consumers()]
         for task in (*producers, *consumers):
             self.watch(task)
+        return clients, producers, consumers
+
+    async def play(self) -> list[Violation]:
+        await self.start_nodes()
+        clients, producers, consumers = await self.start_clients()
         await faults.inject(self)
         self.trace.add(FAULT, "calm")
         self.network.store_ms = (min(self.plan.store_ms),)
@@ -231,11 +237,11 @@ def _patching(values: dict[str, float]) -> Iterator[None]:
 polling_rarely = partial(_patching, _RARER_POLLS)
 
 
-def simulate(seed: int, plan: Plan | None = None) -> Outcome:
+def simulate(seed: int, plan: Plan | None = None, build: Callable[..., Simulation] = Simulation) -> Outcome:
     """`plan` takes the place of the one that the seed draws."""
-    world = Simulation(random.Random(seed), plan or draw_plan(seed))
+    world = build(random.Random(seed), plan or draw_plan(seed))
     try:
-        with polling_rarely(), _patching(_BUSY_NODES), _patching(_HASTY_DRAIN if world.plan.is_drain_hasty else {}):
+        with polling_rarely(), _patching(_HASTY_DRAIN if world.plan.is_drain_hasty else {}):
             return Outcome(seed, world, world.run(world.play()))
     except Exception as error:
         error.add_note(f"Seed {seed}. To repeat: make simulate SEED={seed}")
