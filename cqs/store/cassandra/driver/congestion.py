@@ -19,6 +19,8 @@ from collections.abc import Hashable
 WINDOW_MIN, WINDOW_FIRST, WINDOW_MAX = 8, 32, 128
 DELAY_S = 0.01
 """A request is slow if it takes this much longer than twice the lowest latency."""
+LATE_S = 0.4
+"""At this latency the window shrinks even below WINDOW_MIN, since a heartbeat's requests would soon take too long."""
 SAMPLES = 4
 LAG_RATE = 1_000
 """How much the smallest window grows for each second of the event loop's lag."""
@@ -30,7 +32,7 @@ class CongestionWindow:
 
     def __init__(self, size: float = WINDOW_FIRST) -> None:
         self.size = size
-        self.is_congested = False
+        self.is_congested = self._is_late = False
         self._floor: float = WINDOW_MIN
         self._ratios = deque([0.0], SAMPLES)
         """For each of the last requests, its latency divided by that at which it would be slow."""
@@ -50,14 +52,16 @@ class CongestionWindow:
         self._ratios.append(latency_s / (2 * self._lowest.get(route, math.inf) + DELAY_S))
         ratio = min(self._ratios)
         self.is_congested = ratio > 1
+        self._is_late = self.is_congested and latency_s >= LATE_S
         if self.is_congested and began_s >= self._shrunk_s:
-            self.size, self._shrunk_s = max(self._floor, self.size / ratio), ended_s
+            self.size, self._shrunk_s = max(1 if self._is_late else self._floor, self.size / ratio), ended_s
 
     def observe_lag(self, lag_s: float) -> None:
         """Records how late this node's event loop ran a request. That lag is part of every latency. If other work
         causes it, a smaller window would not end it, and would only starve the queues whose batches can't grow."""
         self._floor += (min(WINDOW_MAX, WINDOW_MIN + LAG_RATE * lag_s) - self._floor) / 16
-        self.size = max(self.size, self._floor)
+        if not self._is_late:
+            self.size = max(self.size, self._floor)
 
     def grow(self, weight: int) -> None:
         """Widens the window, unless there is congestion. `weight` is that of a request that ended while others

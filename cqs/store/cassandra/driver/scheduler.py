@@ -200,7 +200,7 @@ class Scheduler:
 
     def _has_room(self, state: _LineState) -> bool:
         """One heavy request of a lower rank may exceed its room, but can't take the first rank's part."""
-        own_min = 1 if state.reserve else WINDOW_MIN / 2
+        own_min = 1 if state.reserve else min(WINDOW_MIN, self.window.size) / 2
         return self._weight < self.window.size - state.reserve or state.weight < own_min
 
     def _has_share(self, state: _LineState, queue: Hashable) -> bool:

@@ -195,7 +195,7 @@ class Session(ClusterConnection):
     def _weigh(self, partitions: int) -> int:
         """Returns how much of the window a read takes. Each partition takes one of Cassandra's threads. But a read gets
         a quarter at most, and its queue half, or the receives would all wait behind one scan."""
-        return min(partitions, int(self.scheduler.window.size) // 4)
+        return max(1, min(partitions, int(self.scheduler.window.size) // 4))
 
     async def _ask_time(self, host: Any) -> float:
         statement = statements.READ_NOW

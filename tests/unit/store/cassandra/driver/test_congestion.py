@@ -5,6 +5,7 @@ import pytest
 from cqs.store.cassandra.driver.congestion import (
     DELAY_S,
     LAG_RATE,
+    LATE_S,
     PERIOD_S,
     SAMPLES,
     WINDOW_MAX,
@@ -14,6 +15,7 @@ from cqs.store.cassandra.driver.congestion import (
 
 QUICK_S = 0.002
 SLOW_S = 2 * QUICK_S + DELAY_S
+VERY_SLOW_S = 0.9 * LATE_S
 
 
 @pytest.fixture
@@ -35,8 +37,8 @@ def test_the_window_shrinks_by_as_much_as_requests_are_slow_once_for_a_round_tri
     answer(window, 2, 1.5 * SLOW_S)
     assert window.size == pytest.approx(WINDOW_MAX / 3)
 
-    answer(window, 3, WINDOW_MAX * SLOW_S, 2 * SAMPLES)
-    answer(window, 30, WINDOW_MAX * SLOW_S)
+    answer(window, 3, VERY_SLOW_S, 2 * SAMPLES)
+    answer(window, 30, VERY_SLOW_S)
     assert window.size == WINDOW_MIN
 
 
@@ -68,12 +70,21 @@ def test_it_grows_by_one_for_each_window_that_is_answered_without_congestion(win
     assert window.size == size + 1
 
 
+def test_the_window_goes_below_its_usual_minimum_only_while_heartbeats_are_at_risk(window):
+    answer(window, 1, WINDOW_MAX * LATE_S)
+    window.observe_lag(0)
+    assert window.size == 1
+
+    answer(window, 100, VERY_SLOW_S)
+    assert window.size == WINDOW_MIN
+
+
 def test_the_lag_of_the_event_loop_raises_the_smallest_window_while_it_lasts(window):
     sizes = []
     for began_s, lag_s in ((1, WINDOW_MIN / LAG_RATE), (20, 0)):
         for _ in range(200):
             window.observe_lag(lag_s)
-        answer(window, began_s, WINDOW_MAX * SLOW_S)
+        answer(window, began_s, VERY_SLOW_S)
         sizes.append(window.size)
 
     assert sizes == pytest.approx([2 * WINDOW_MIN, WINDOW_MIN], abs=0.01)
@@ -95,7 +106,7 @@ def test_the_queue_of_a_long_overload_does_not_become_normal(window):
 def test_a_latency_that_lasts_at_the_smallest_window_becomes_the_normal_one(window):
     sizes = []
     for began_s in (1, PERIOD_S + 10, 2 * PERIOD_S + 20):
-        answer(window, began_s, WINDOW_MAX * SLOW_S)
+        answer(window, began_s, VERY_SLOW_S)
         window.grow(WINDOW_MIN)
         sizes.append(window.size)
 

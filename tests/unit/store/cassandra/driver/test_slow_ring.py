@@ -21,7 +21,7 @@ from tests.cassandra_driver import Nodes, session_of
 from tests.unit.store.cassandra.scheduling import measure_room
 from tests.waiting import yield_until
 
-LATE_S = (0.001, *[1.0] * WINDOW_SAMPLES)
+SLOW_S = (0.001, *[0.35] * WINDOW_SAMPLES)
 BEAT = [Write(cql.BEAT, ())]
 
 
@@ -61,7 +61,7 @@ async def start_reads(session, queues):
 async def test_reads_yield_to_late_marks_and_get_their_room_back():
     nodes = Holding()
     session = session_of(nodes)
-    await read_marks(session, nodes, *LATE_S)
+    await read_marks(session, nodes, *SLOW_S)
 
     reads = await start_reads(session, range(2_000))
     assert len(nodes.held) == WINDOW_MIN
@@ -98,7 +98,7 @@ async def test_one_queue_leaves_room_for_the_reads_of_another():
     await nodes.answer_all(reads)
 
 
-@pytest.mark.parametrize("took_s", [(), LATE_S], ids=["quick", "slow"])
+@pytest.mark.parametrize("took_s", [(), SLOW_S], ids=["quick", "slow"])
 async def test_a_scan_of_all_partitions_goes_in_parts_and_leaves_room_for_receives(took_s):
     nodes = Holding()
     session = session_of(nodes)
@@ -196,3 +196,14 @@ async def test_a_second_node_is_asked_later_only_while_all_writes_are_slow(took_
     session._direct_writer = AsyncMock(waiting=0, **{"write.return_value": (Attempt.DONE, None)})
     await session.write(BEAT)
     assert session._direct_writer.write.call_args.args[2] == pytest.approx(delay_s)
+
+
+async def test_reads_are_bounded_in_the_smallest_window():
+    nodes = Holding()
+    session = session_of(nodes)
+    await read_marks(session, nodes, 0.001, *[2.0] * WINDOW_SAMPLES)
+
+    reads = await start_reads(session, range(100))
+
+    assert len(nodes.held) == 1
+    await nodes.answer_all(reads)
