@@ -33,7 +33,15 @@ def build_loops(engine: Engine) -> list[Loop]:
     turns, clock, period_s = _Turns(engine), engine.clock, HEARTBEAT_MS / 1_000
     return [
         Loop("heartbeat", "Other nodes may take this node for dead.", turns.beat, period_s, clock, first_s=0),
-        Loop("cluster work", "This node misses the changes of other nodes.", turns.work, period_s, clock, first_s=0),
+        Loop(
+            "cluster work",
+            "This node misses the changes of other nodes.",
+            turns.work,
+            period_s,
+            clock,
+            first_s=0,
+            is_urgent=True,
+        ),
     ]
 
 

@@ -29,6 +29,7 @@ from cqs.errors import (
     ReceiptHandleIsInvalid,
     ServiceUnavailable,
     SqsError,
+    StoreBehind,
     StoreUnavailable,
 )
 from cqs.invocation import Invocation
@@ -91,6 +92,8 @@ async def _change_in_shard(engine: Engine, queue: Queue, changes: Sequence[_Chan
                 await engine.coherence.lease_path.store_leases(queue, done)
     except QueuePurged as purged:
         return await _change_in_shard(engine, purged.queue, changes)
+    except StoreBehind as error:  # That would tell the client that nothing has changed, but the cache has.
+        raise OutcomeUnknown(f"The change of visibility may not outlast a loss of the cache. {error}") from error
     return errors
 
 

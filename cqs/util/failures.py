@@ -40,8 +40,8 @@ _log = structlog.get_logger("cqs.background")
 
 class Work(NamedTuple):
     """A kind of background work. `name` is for the log. `effect` is a sentence that tells a user what does not happen
-    while the work fails. Neither names a queue. The work `is_urgent` if receives wait for it, so that a busy store must
-    not put it last."""
+    while the work fails. Neither names a queue. The work `is_urgent` if deliveries wait for it, so that a busy store
+    must not put it last."""
 
     name: str
     effect: str

@@ -77,7 +77,7 @@ class Loop:
     subject: Subject = ""
     """Tells several loops of one name apart."""
     is_urgent: bool = False
-    """Whether receives wait for it."""
+    """Whether deliveries wait for it."""
     event: str = ""
     """The log event for a failure, if the loop has its own."""
     on_stop: Callable[[], Awaitable[None] | None] | None = None

@@ -11,7 +11,7 @@ import pytest
 from botocore.config import Config
 
 from cqs.api.admission import CALLS_BYTES, PEEK_BYTES, Admission
-from cqs.errors import StoreBehind, StoreUnavailable
+from cqs.errors import OutcomeUnknown, StoreBehind, StoreUnavailable
 from cqs.limits import MESSAGE_SIZE_MAX
 from cqs.service.topics import fan_out
 from cqs.util.coalescer import BYTES_MAX
@@ -120,6 +120,34 @@ async def test_write_is_shed_without_effect_while_the_store_is_behind(action, er
     assert (refused.status, world.dispatcher.admission.shed_count) == (status, status == 429)
     assert [one.body for one in await world.bench.stored(world.standard)] == ["held"]
     assert (await world.json(action, QueueUrl=STANDARD, **members)).status == 200
+
+
+async def test_fifo_send_that_may_be_stored_is_not_shed():
+    world = await make_world()
+    store, append = world.bench.store, world.bench.store.append
+
+    async def append_without_answer(*arguments):
+        await append(*arguments)
+        raise OutcomeUnknown("no answer")
+
+    store.append = append_without_answer
+    store.fail("read", StoreBehind("behind"))
+
+    reply = await world.json(
+        "SendMessage", QueueUrl=world.fifo.name, MessageBody="tea", MessageGroupId="g", MessageDeduplicationId="d"
+    )
+
+    assert (reply.status, len(await world.bench.stored(world.fifo))) == (503, 1)
+
+
+async def test_change_of_visibility_that_has_reached_the_cache_is_not_shed():
+    world = await make_world()
+    handle = await world.handle()
+    world.bench.store.fail("lease", StoreBehind("behind"))
+
+    reply = await world.json("ChangeMessageVisibility", QueueUrl=STANDARD, ReceiptHandle=handle, VisibilityTimeout=900)
+
+    assert reply.status == 503
 
 
 @pytest.mark.parametrize("is_split", [False, True], ids=["one portion", "a portion for each"])

@@ -147,11 +147,12 @@ class FifoPath(Mechanism):
             await self._release(parts)
             raise
         except OutcomeUnknown:
-            for queue, messages in parts:
-                stored = await self.entries.filter_intact(queue, [message.address for message in messages])
-                if len(await self.scans.filter_confirmed(queue, stored)) < len(messages):
-                    await self._release(parts)
-                    raise
+            with after_a_write("The message may have been stored. Send it again with the same id."):
+                for queue, messages in parts:
+                    stored = await self.entries.filter_intact(queue, [message.address for message in messages])
+                    if len(await self.scans.filter_confirmed(queue, stored)) < len(messages):
+                        await self._release(parts)
+                        raise
             if not self.store.reads_confirm:
                 raise
             return ()

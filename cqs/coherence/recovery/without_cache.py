@@ -83,6 +83,7 @@ class WithoutCache(Mechanism):
         taken, start = await self._takes.call(key, range(request.count_max), take)
         if taken is None:
             return await retake(may_give_up=False)
+        start = start if request.visibility_ms else 0  # What stays visible is there for every receive.
         received = taken[start : start + request.count_max]
         received = await self.repeats.filter_needed(queue, received, [one.message for one in received if one.message])
         if received or not is_usable:

@@ -163,6 +163,7 @@ class Sender:
             first_s=0,
             step_s_max=STEP_S_MAX + WAIT_S + self._context.timeout_ms / 1_000,
             subject=self._queue.name,
+            is_urgent=True,
             on_stop=lambda: cancel_all(self._calls),
         )
 

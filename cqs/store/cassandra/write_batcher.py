@@ -23,10 +23,12 @@ import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Hashable, Iterable, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 
 import msgspec
 
 from cqs.errors import OutcomeUnknown, StoreBehind, StoreUnavailable
+from cqs.store.cassandra.driver.congestion import CongestionWindow
 from cqs.store.cassandra.driver.scheduler import UNIT_BYTES, Line, Scheduler, weigh_bytes
 from cqs.store.cassandra.statements import Write
 
@@ -34,9 +36,6 @@ BATCH_STATEMENTS_MAX = 128
 BATCH_WEIGHT_MAX = 1 << 20
 """The maximum size of a batch, in approximate bytes. Cassandra refuses a mutation above half a commit log segment (16
 MiB)."""
-SENDS_PER_UNIT = 2
-"""So many sends in a batch take as much of the scheduler's window as one request. Otherwise a flood would only fill its
-batches, and leave as little of the CPU to consumers as before."""
 SMALL_WEIGHT_MAX = 16 << 10
 PENDING_WEIGHT_MAX = 128 << 20
 """The bytes of unanswered writes above which new ones are refused. A queue's own writes count twice, so it leaves half
@@ -100,11 +99,11 @@ class _Lane:
             batch.append(self.pop())
         return batch
 
-    def weigh_batch(self) -> int:
+    def weigh_batch(self, window: CongestionWindow) -> int:
         """Returns how much of the scheduler's window its next batch takes."""
         count = min(self.statement_count, BATCH_STATEMENTS_MAX)
         size = min(max(self.weight * count // self.statement_count, self.entries[0].weight), BATCH_WEIGHT_MAX)
-        return max(weigh_bytes(size), count // SENDS_PER_UNIT if self.line is Line.SENDS else 0)
+        return max(weigh_bytes(size), window.weigh_sends(count) if self.line is Line.SENDS else 0)
 
 
 class WriteBatcher:
@@ -176,8 +175,9 @@ class WriteBatcher:
 
     async def _send_batch(self, lane: _Lane) -> None:
         since_s, queue = lane.entries[0].entered_s, lane.partition[0]
+        weigh = partial(lane.weigh_batch, self._scheduler.window)
         try:
-            turn = await self._scheduler.wait_for_turn(lane.line, queue, since_s, WAIT_S_MAX, lane.weigh_batch)
+            turn = await self._scheduler.wait_for_turn(lane.line, queue, since_s, WAIT_S_MAX, weigh)
         except StoreBehind as error:
             self._settle(lane, [lane.pop()], error)
             turn = None

@@ -30,7 +30,7 @@ from __future__ import annotations
 import asyncio
 
 from cqs.clock import Clock
-from cqs.errors import OutcomeUnknown, StoreUnavailable
+from cqs.errors import OutcomeUnknown, StoreBehind, StoreUnavailable
 from cqs.store.cassandra.dedup import rows
 from cqs.store.cassandra.dedup.in_doubt import PENDING_MS, InDoubtResolver, Ruling
 from cqs.store.cassandra.dedup.rows import Call, Found, Id, Plan, Refused
@@ -62,12 +62,14 @@ class ClaimBatcher:
 
     async def claim(self, call: Call) -> list[Claim] | Refused:
         """Returns the call's claims, or why it must wait and ask again. Raises StoreUnavailable; any claims that it may
-        have made then expire."""
-        loop = asyncio.get_running_loop()
-        self._session.scheduler.check(Line.CLAIMS, call.queue.storage_id)
-        call.answer = loop.create_future()
+        have made then expire. A claim that comes too late for its append is worse than none, so a call gets StoreBehind
+        while its queue is behind, and after it has waited for ROUND_S_MAX."""
+        loop, scheduler = asyncio.get_running_loop(), self._session.scheduler
         key = (call.queue.shard_uid, call.queue.generation)
-        waiting = self._waiting.get(key)
+        scheduler.check(Line.CLAIMS, call.queue.storage_id)
+        if waiting := self._waiting.get(key):
+            scheduler.check_behind(waiting[0].entered_s)
+        call.answer, call.entered_s = loop.create_future(), scheduler.now_s()
         if waiting is None:
             self._waiting[key] = [call]
             loop.call_soon(self._start, key)
@@ -83,6 +85,10 @@ class ClaimBatcher:
     async def _run(self, key: tuple[int, int]) -> None:
         waiting = self._waiting[key]
         while waiting:
+            if self._session.scheduler.now_s() - waiting[0].entered_s >= ROUND_S_MAX:
+                if not (late := waiting.pop(0)).answer.done():
+                    late.answer.set_exception(StoreBehind("Cassandra is too slow. Nothing was written."))
+                continue
             batch = _next_batch(waiting)
             one = _Round(self._session, self._resolver, self._clock, self._last, batch, waiting)
             try:
@@ -164,7 +170,8 @@ class _Round:
     async def _wait_for_turn(self, *, is_first: bool) -> Turn:
         """Waits until the next write may be planned and sent. A plan that waited would have outdated numbers."""
         scheduler = self._session.scheduler
-        turn = await scheduler.wait_for_turn(Line.CLAIMS, self._queue.storage_id, scheduler.now_s(), ROUND_S_MAX)
+        since_s = self._calls[0].entered_s if is_first else scheduler.now_s()
+        turn = await scheduler.wait_for_turn(Line.CLAIMS, self._queue.storage_id, since_s, ROUND_S_MAX)
         count = sum(len(call.wanted) for call in self._calls)
         while is_first and self._later and not self._later[0].has_waited:
             if (count := count + len(self._later[0].wanted)) > CLAIMS_MAX:

@@ -121,7 +121,7 @@ class Call:
     """Holds the claims one caller requests. `has_waited`: another node held one of them when it last asked.
     `is_in_doubt`: a write of them had no answer, so other nodes may see them even if the call is refused."""
 
-    __slots__ = ("answer", "has_waited", "is_in_doubt", "queue", "wanted", "window_ms")
+    __slots__ = ("answer", "entered_s", "has_waited", "is_in_doubt", "queue", "wanted", "window_ms")
 
     def __init__(self, queue: Queue, wanted: Sequence[Wanted], window_ms: int, *, has_waited: bool = False) -> None:
         self.has_waited = has_waited
@@ -129,6 +129,7 @@ class Call:
         self.queue = queue
         self.wanted = wanted
         self.window_ms = window_ms
+        self.entered_s: float
         self.answer: asyncio.Future[list[Claim] | Refused]
 
 

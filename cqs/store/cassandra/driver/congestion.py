@@ -25,6 +25,10 @@ SAMPLES = 4
 LAG_RATE = 1_000
 """How much the smallest window grows for each second of the event loop's lag."""
 PERIOD_S = 60.0
+SENDS_ROUTE = "sends"
+"""The route of sends and deletes, which may have to reach other data centres."""
+SENDS_PER_UNIT, NEAR_S = 2, 0.005
+"""So many sends in a batch take as much of the window as one request, on a ring with at most that latency."""
 
 
 class CongestionWindow:
@@ -62,6 +66,12 @@ class CongestionWindow:
         self._floor += (min(WINDOW_MAX, WINDOW_MIN + LAG_RATE * lag_s) - self._floor) / 16
         if not self._is_late:
             self.size = max(self.size, self._floor)
+
+    def weigh_sends(self, count: int) -> int:
+        """Returns how much of the window so many sends take. If a batch counted as one request, a flood would only fill
+        its batches, and leave as little of the CPU to consumers as before. A distant ring needs more sends in flight
+        for the same rate, so there each counts less."""
+        return int(count / SENDS_PER_UNIT / max(1, self._lowest.get(SENDS_ROUTE, 0) / NEAR_S))
 
     def grow(self, weight: int) -> None:
         """Widens the window, unless there is congestion. `weight` is that of a request that ended while others

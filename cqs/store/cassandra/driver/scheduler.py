@@ -120,17 +120,20 @@ class Scheduler:
         self._background = self._states[Line.BACKGROUND]
         self._weight = self._waiting_count = 0
         self._answered_s = self._resumed_s = -math.inf
-        """When a request last ended while others waited, and when one last did so after a pause."""
+        """When a request last ended, and when one last did so after a pause."""
 
     def check(self, line: Line, queue: Hashable) -> None:
-        """Admits new work, or raises StoreBehind if its turn is unlikely to come in time. That is so while the queue's
-        oldest request has waited for BEHIND_S. A queue without one is judged by the queue whose turn is next. A pause
-        of the ring does not count, since everything may be served as soon as it ends."""
+        """Admits new work, or raises StoreBehind if its turn is unlikely to come in time. It is judged by the queue's
+        oldest request. For a queue without one, that of the queue whose turn is next counts, if many queues wait."""
         waiters = self._states[line].waiters
         if queue in waiters or len(waiters) > self.window.size:
-            oldest = (waiters.get(queue) or next(iter(waiters.values())))[0]
-            if self._answered_s - max(oldest.since_s, self._resumed_s) >= BEHIND_S:
-                raise StoreBehind(_BEHIND)
+            self.check_behind((waiters.get(queue) or next(iter(waiters.values())))[0].since_s)
+
+    def check_behind(self, since_s: float) -> None:
+        """Raises StoreBehind if work that began then has waited for BEHIND_S. A pause of the ring does not count, since
+        everything may be served as soon as it ends."""
+        if self._answered_s - max(since_s, self._resumed_s) >= BEHIND_S:
+            raise StoreBehind(_BEHIND)
 
     async def wait_for_turn(
         self, line: Line, queue: Hashable, since_s: float, wait_s: float, weigh: Callable[[], int] = lambda: 1
@@ -172,10 +175,10 @@ class Scheduler:
 
     def _release(self, state: _LineState, queue: Hashable, weight: int) -> None:
         self._add(state, queue, -weight)
+        before_s, self._answered_s = self._answered_s, self.now_s()
+        if self._answered_s - before_s >= PAUSE_S:
+            self._resumed_s = self._answered_s
         if self._waiting_count:
-            before_s, self._answered_s = self._answered_s, self.now_s()
-            if self._answered_s - before_s >= PAUSE_S:
-                self._resumed_s = self._answered_s
             self.window.grow(weight)
             self._grant()
 

@@ -34,6 +34,7 @@ from cassandra.query import BatchStatement, BatchType
 from cqs.errors import CqsError, OutcomeUnknown, StoreBehind, StoreUnavailable
 from cqs.store.cassandra import statements
 from cqs.store.cassandra.driver.breaker import PROBE_S_MAX, Breaker
+from cqs.store.cassandra.driver.congestion import SENDS_ROUTE
 from cqs.store.cassandra.driver.connect import (
     CATALOGUE,
     DECIDE,
@@ -252,7 +253,7 @@ class Session(ClusterConnection):
             has_failed = False
             self._hedging.observe(self._now_s() - began_s)
         finally:
-            route = profile == MESSAGES and self._options.is_each
+            route = SENDS_ROUTE if profile == MESSAGES else PLAIN
             self.scheduler.window.observe(route, began_s, self._now_s(), has_failed=has_failed)
 
     async def _write(self, writes: Sequence[Write], profile: str, since_s: float | None) -> None:
@@ -270,7 +271,7 @@ class Session(ClusterConnection):
         await self._call(
             Kind.WRITE,
             writes[0].statement,
-            partial(self._build_write, writes, host),
+            partial(self._build_write, writes, host if attempt is Attempt.SENT else None),
             profile,
             tries=1 if is_first_over else 2,
             began_s=began_s,

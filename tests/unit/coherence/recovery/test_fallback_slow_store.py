@@ -173,6 +173,18 @@ async def test_receives_that_arrive_during_a_take_from_the_store_share_the_next(
     assert sorted(one.message.body for some in received for one in some) == sorted([*BODIES, *"abcde"])
 
 
+async def test_receives_that_hide_nothing_all_get_the_message_of_their_shared_take():
+    a, _, queue, first, may_end = await receive_until("lease")
+    await a.send(queue, "a")
+    later = asyncio.gather(*(a.receive(queue, 1, 0) for _ in range(4)))
+    await yield_a_while()
+
+    may_end.set()
+
+    await first
+    assert [one.message.body for (one,) in await later] == ["a"] * 4
+
+
 async def test_a_receive_shares_no_take_with_another_visibility_timeout():
     a, _, queue, first, may_end = await receive_until("lease")
     await a.send(queue, "a", "b")

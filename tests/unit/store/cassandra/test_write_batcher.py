@@ -9,14 +9,13 @@ import pytest
 
 from cqs.errors import CqsError, OutcomeUnknown, StoreBehind, StoreUnavailable
 from cqs.store.cassandra import statements
-from cqs.store.cassandra.driver.congestion import WINDOW_MAX
+from cqs.store.cassandra.driver.congestion import SENDS_PER_UNIT, WINDOW_MAX
 from cqs.store.cassandra.driver.scheduler import Line, Scheduler, Turn, weigh_bytes
 from cqs.store.cassandra.statements import Write
 from cqs.store.cassandra.write_batcher import (
     BATCH_STATEMENTS_MAX,
     BATCH_WEIGHT_MAX,
     PENDING_WEIGHT_MAX,
-    SENDS_PER_UNIT,
     WAIT_S_MAX,
     WriteBatcher,
 )

@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from cqs.errors import StoreBehind
-from cqs.store.cassandra.dedup.batcher import CLAIMS_MAX, ClaimBatcher
+from cqs.store.cassandra.dedup.batcher import CLAIMS_MAX, ROUND_S_MAX, ClaimBatcher
 from cqs.store.cassandra.dedup.rows import Call
 from cqs.store.cassandra.driver.congestion import WINDOW_MAX
 from cqs.store.cassandra.driver.scheduler import Line, Scheduler
@@ -56,3 +56,22 @@ async def test_a_claim_is_refused_at_once_while_earlier_ones_are_behind():
 
     claims.busy.end()
     assert (await early)[0].is_new
+
+
+async def test_claims_that_pile_up_behind_a_slow_write_are_refused_before_they_are_made():
+    claims, answer = await Claims().start(), asyncio.Future()
+
+    async def decide(_):
+        return await answer
+
+    claims.session.decide.side_effect = decide
+    claims.busy.end()
+    first, second = await claims.add("a"), await claims.add("b")
+    await fall_behind(claims, claims.session.scheduler, ROUND_S_MAX)
+
+    assert isinstance((await claims.add("c")).exception(), StoreBehind)
+    answer.set_result(Decision(True, []))
+    assert (await first)[0].is_new
+    with pytest.raises(StoreBehind):
+        await second
+    assert claims.session.decide.call_count == 1

@@ -6,8 +6,11 @@ from cqs.store.cassandra.driver.congestion import (
     DELAY_S,
     LAG_RATE,
     LATE_S,
+    NEAR_S,
     PERIOD_S,
     SAMPLES,
+    SENDS_PER_UNIT,
+    SENDS_ROUTE,
     WINDOW_MAX,
     WINDOW_MIN,
     CongestionWindow,
@@ -111,3 +114,12 @@ def test_a_latency_that_lasts_at_the_smallest_window_becomes_the_normal_one(wind
         sizes.append(window.size)
 
     assert sizes == [WINDOW_MIN, WINDOW_MIN, WINDOW_MIN + 1]
+
+
+@pytest.mark.parametrize(
+    ("latency_s", "weight"), [(NEAR_S / 5, 100 // SENDS_PER_UNIT), (10 * NEAR_S, 10 // SENDS_PER_UNIT)]
+)
+def test_sends_to_a_distant_ring_take_less_of_the_window(window, latency_s, weight):
+    answer(window, 0, latency_s, route=SENDS_ROUTE)
+
+    assert window.weigh_sends(100) == weight
