@@ -324,8 +324,8 @@ STORE_ERRORS = _declare("cqs_store_errors_total", Kind.COUNTER, "Failed calls to
 STORE_SATURATION = _declare(
     "cqs_store_saturation_ratio",
     Kind.GAUGE,
-    "Share of the last seconds in which calls were held back for Cassandra. It is 0 with other stores, in an outage, "
-    "and while the node's own event loop is late.",
+    "Share of about the last 5 s in which calls were held back for Cassandra. It is 0 with other stores, in an "
+    "outage, and while the node's own event loop is late.",
 )
 COMMIT_JOBS = _declare(
     "cqs_commit_jobs", Kind.HISTOGRAM, "Number of writes in one commit (not with Cassandra).",
