@@ -24,6 +24,7 @@ from cqs.store.cassandra import CassandraStore, Options
 from cqs.store.cassandra.driver.session import Session
 from cqs.testing.clock import ManualClock
 from deploy.cluster.cluster import Cluster, Share
+from deploy.cluster.process import Process
 from tests.cassandra_server import Tuning
 from tests.contract.store.home import Maker
 from tests.needs import needs
@@ -131,8 +132,9 @@ def check_nodes(cluster: Cluster) -> None:
     assert all(node.exit_code is None for node in cluster.ring.nodes)
 
 
-async def overload(options: Options) -> None:
-    """Another application asks for far more than the node can do, three times for some seconds."""
+async def overload(options: Options, node: Process) -> None:
+    """Another application asks for far more than the node can do, three times for some seconds. The node then pauses,
+    so that all that waits in it is overdue: CQS itself sends it little while it is slow."""
     other = Session(options)
     await other.connect()
     try:
@@ -141,6 +143,11 @@ async def overload(options: Options) -> None:
                 for _ in range(80):
                     other._opened().execute_async("SELECT COUNT(*) FROM system_schema.columns")
                 await asyncio.sleep(PAUSE_S)
+            node.pause()
+            try:
+                await asyncio.sleep(1.5)
+            finally:
+                node.resume()
             await asyncio.sleep(4)
     finally:
         await other.close()
@@ -168,7 +175,7 @@ async def test_a_cassandra_that_drops_requests_gives_nobody_the_answer_of_anothe
         steps += [partial(read_back, store, make.queue(), make, outcomes) for _ in range(100)]
 
         async with repeating(steps):
-            await overload(options)
+            await overload(options, cluster.ring.nodes[0])
 
         print(outcomes)
         assert outcomes.keys() == {"right"}
