@@ -55,11 +55,12 @@ def datacenter_gone(*, is_behind: bool = False, is_each: bool = False) -> Nemesi
         assert isinstance(place, TwoDatacenters)
         near, far = map(place.datacenter, NAMES)
         await run.reached(0.1)
-        async with fault(run, "dc1 gone"):
-            if is_behind:
+        if is_behind:  # A fault of its own, since the kill of dc1 takes the leases of its last moment with it.
+            async with fault(run, "dc2's Cassandra node down"):
                 await asyncio.to_thread(far.cassandra.kill)
                 killed_s = time.monotonic()
                 await far.start_cassandra()
+        async with fault(run, "dc1 gone"):
             await near.kill()
             if is_behind:
                 run.history.told[ALONE] = _deleted(run.history, killed_s)

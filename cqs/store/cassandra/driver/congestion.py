@@ -25,10 +25,9 @@ SAMPLES = 4
 LAG_RATE = 1_000
 """How much the smallest window grows for each second of the event loop's lag."""
 PERIOD_S = 60.0
-SENDS_ROUTE = "sends"
-"""The route of sends and deletes, which may have to reach other data centres."""
-SENDS_PER_UNIT, NEAR_S = 2, 0.005
-"""So many sends in a batch take as much of the window as one request, on a ring with at most that latency."""
+SENDS_PER_UNIT, NEAR_S = 2, 0.01
+"""So many sends in a batch take as much of the window as one request, while the latency is at most that."""
+SMOOTHING = 1 / 16
 
 
 class CongestionWindow:
@@ -38,6 +37,7 @@ class CongestionWindow:
         self.size = size
         self.is_congested = self._is_late = False
         self._floor: float = WINDOW_MIN
+        self._mean_latency_s = 0.0
         self._ratios = deque([0.0], SAMPLES)
         """For each of the last requests, its latency divided by that at which it would be slow."""
         self._shrunk_s = self._period_end_s = -math.inf
@@ -50,6 +50,7 @@ class CongestionWindow:
         if ended_s >= self._period_end_s:
             self._end_period(ended_s)
         latency_s = ended_s - began_s
+        self._mean_latency_s += SMOOTHING * (latency_s - self._mean_latency_s)
         if not has_failed and latency_s < self._lowest_of_period.get(route, math.inf):
             self._lowest_of_period[route] = latency_s
             self._lowest[route] = min(latency_s, self._lowest.get(route, math.inf))
@@ -63,15 +64,15 @@ class CongestionWindow:
     def observe_lag(self, lag_s: float) -> None:
         """Records how late this node's event loop ran a request. That lag is part of every latency. If other work
         causes it, a smaller window would not end it, and would only starve the queues whose batches can't grow."""
-        self._floor += (min(WINDOW_MAX, WINDOW_MIN + LAG_RATE * lag_s) - self._floor) / 16
+        self._floor += SMOOTHING * (min(WINDOW_MAX, WINDOW_MIN + LAG_RATE * lag_s) - self._floor)
         if not self._is_late:
             self.size = max(self.size, self._floor)
 
     def weigh_sends(self, count: int) -> int:
         """Returns how much of the window so many sends take. If a batch counted as one request, a flood would only fill
-        its batches, and leave as little of the CPU to consumers as before. A distant ring needs more sends in flight
-        for the same rate, so there each counts less."""
-        return int(count / SENDS_PER_UNIT / max(1, self._lowest.get(SENDS_ROUTE, 0) / NEAR_S))
+        its batches, and leave as little of the CPU to consumers as before. A distant or slow ring needs more sends in
+        flight for the same rate, so there each counts less."""
+        return int(count / SENDS_PER_UNIT / max(1, self._mean_latency_s / NEAR_S))
 
     def grow(self, weight: int) -> None:
         """Widens the window, unless there is congestion. `weight` is that of a request that ended while others

@@ -10,9 +10,9 @@ important ones can pass, and where a batch grows until its turn comes:
     3  background work ───────────────────────────────────┘    └────────┘
 
 Each of these kinds of request has a line. The lower ranks leave part of the window to the higher ones, so the requests
-of consumers find room however many sends wait. A line with nothing in flight may always send one request, so none
-starves, and none waits for another's slow requests. Within a line the queues take turns, and none gets more than half
-of the line's room.
+of consumers find room however many sends wait. However full the window is, a line may have half of the smallest one in
+flight, and background work one request. So none starves, and none waits for another's slow requests. Within a line the
+queues take turns, and none gets more than half of the line's room.
 
 A request gives up at a deadline, and has then had no effect. Scans rely on that to know how late a write can arrive
 (low_water.py).
@@ -202,8 +202,7 @@ class Scheduler:
             self._count_waiting(state, -1)
 
     def _has_room(self, state: _LineState) -> bool:
-        """One heavy request of a lower rank may exceed its room, but can't take the first rank's part."""
-        own_min = 1 if state.reserve else min(WINDOW_MIN, self.window.size) / 2
+        own_min = 1 if state is self._background else min(WINDOW_MIN, self.window.size) / 2
         return self._weight < self.window.size - state.reserve or state.weight < own_min
 
     def _has_share(self, state: _LineState, queue: Hashable) -> bool:

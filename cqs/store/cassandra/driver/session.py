@@ -34,7 +34,6 @@ from cassandra.query import BatchStatement, BatchType
 from cqs.errors import CqsError, OutcomeUnknown, StoreBehind, StoreUnavailable
 from cqs.store.cassandra import statements
 from cqs.store.cassandra.driver.breaker import PROBE_S_MAX, Breaker
-from cqs.store.cassandra.driver.congestion import SENDS_ROUTE
 from cqs.store.cassandra.driver.connect import (
     CATALOGUE,
     DECIDE,
@@ -253,7 +252,7 @@ class Session(ClusterConnection):
             has_failed = False
             self._hedging.observe(self._now_s() - began_s)
         finally:
-            route = SENDS_ROUTE if profile == MESSAGES else PLAIN
+            route = profile == MESSAGES and self._options.is_each
             self.scheduler.window.observe(route, began_s, self._now_s(), has_failed=has_failed)
 
     async def _write(self, writes: Sequence[Write], profile: str, since_s: float | None) -> None:

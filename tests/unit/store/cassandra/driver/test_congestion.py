@@ -10,7 +10,6 @@ from cqs.store.cassandra.driver.congestion import (
     PERIOD_S,
     SAMPLES,
     SENDS_PER_UNIT,
-    SENDS_ROUTE,
     WINDOW_MAX,
     WINDOW_MIN,
     CongestionWindow,
@@ -117,9 +116,9 @@ def test_a_latency_that_lasts_at_the_smallest_window_becomes_the_normal_one(wind
 
 
 @pytest.mark.parametrize(
-    ("latency_s", "weight"), [(NEAR_S / 5, 100 // SENDS_PER_UNIT), (10 * NEAR_S, 10 // SENDS_PER_UNIT)]
+    ("latency_s", "weight"), [(NEAR_S / 5, 100 // SENDS_PER_UNIT), (9.9 * NEAR_S, 10 // SENDS_PER_UNIT)]
 )
-def test_sends_to_a_distant_ring_take_less_of_the_window(window, latency_s, weight):
-    answer(window, 0, latency_s, route=SENDS_ROUTE)
+def test_sends_to_a_distant_or_slow_ring_take_less_of_the_window(window, latency_s, weight):
+    answer(window, 0, latency_s, count=1_000)
 
     assert window.weigh_sends(100) == weight

@@ -58,8 +58,8 @@ async def test_a_flood_leaves_room_for_a_line_of_a_higher_rank(requests, flooded
 
 
 async def test_room_that_comes_free_goes_to_the_highest_rank(requests):
-    await requests.ask(Line.DELETES, ["other"])
-    await requests.ask(Line.SENDS, ["other"])
+    await requests.ask(Line.DELETES, ["other"], WINDOW_MIN // 2)
+    await requests.ask(Line.SENDS, ["other"], WINDOW_MIN // 2)
     requests.turns.clear()
     await requests.ask(Line.READS, ["whole window"], SIZE)
     await requests.ask(Line.SENDS, ["send"])
@@ -70,12 +70,13 @@ async def test_room_that_comes_free_goes_to_the_highest_rank(requests):
     assert [task.done() for task in requests.tasks[-2:]] == [False, True]
 
 
-@pytest.mark.parametrize("line", [line for line in Line if line not in (Line.DELETES, Line.READS)])
+@pytest.mark.parametrize("line", [line for line in Line if line is not Line.DELETES])
 async def test_every_line_makes_progress_while_the_window_is_full(requests, line):
     await requests.ask(Line.DELETES, range(2 * SIZE))
     requests.turns.clear()
 
-    assert await requests.ask(line, "abc") == 1
+    least = 1 if line is Line.BACKGROUND else WINDOW_MIN // 2
+    assert await requests.ask(line, range(least + 2)) == least
     await requests.end_oldest()
     assert [task.done() for task in requests.tasks[-3:]] == [True, True, False]
 
