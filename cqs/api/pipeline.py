@@ -11,7 +11,8 @@ group, and a call has no coroutine and no future of its own.
 
 Only writes that need nothing but a local commit join those of other groups. Any other group runs by itself as one
 batch, since it may wait or fail for reasons of its own. In a cluster every group does, so a queue whose Redis server or
-partition is slow holds up no other.
+partition is slow holds up no other. There a group of sends also waits for the queue's last one to end, and takes in
+those that arrive meanwhile: they would share a request to the store anyway, and now share all other work too.
 
 The checks and rules are those of the dispatcher and the actions. The dispatcher takes over a group that breaks a rule
 or must wait, and a receive that finds nothing. On one server, a long poll first waits here for a moment (`parking`). So
@@ -65,6 +66,8 @@ CALLS_MAX = 128
 MESSAGES_MAX = 40
 """The most messages of a group, which is admitted as one call. So many messages of the largest size fit into the
 smallest budget for answers."""
+JOIN_S_MAX = 0.05
+"""The longest that sends wait here for earlier ones. They go on to the store's scheduler, which may refuse them."""
 _RECEIVES_KEPT = 128
 _RECEIVE, _DELETE = BY_NAME["ReceiveMessage"], BY_NAME["DeleteMessage"]
 _SENDS, _DELETES = ("SendMessage", "SendMessageBatch"), ("DeleteMessage", "DeleteMessageBatch")
@@ -136,6 +139,9 @@ class Pipeline:
         self._groups: list[_Group] = []
         self._newest: dict[tuple[str, int, str | bytes], _Group] = {}
         self._count = 0
+        self._last_sends: dict[int, asyncio.Future[None]] = {}
+        """In a cluster, the end of each queue's latest group of sends, while that is under way."""
+        self._held: dict[tuple[str, int, int], _Group] = {}
         self._parking: Parking[_Call] = Parking(self._engine.waiters, loop, self._resume)
 
     def offer(self, connection: Connection, request: Request, head: Head) -> bool:
@@ -178,9 +184,9 @@ class Pipeline:
 
     def _flush(self) -> None:
         groups, self._groups, self._newest, self._count = self._groups, [], {}, 0
-        self._serve(groups, perf_counter_ns())
+        self._serve(groups, perf_counter_ns(), may_hold=True)
 
-    def _serve(self, groups: list[_Group], started_ns: int) -> None:
+    def _serve(self, groups: list[_Group], started_ns: int, *, may_hold: bool) -> None:
         """Authorizes and starts each group, and joins the writes that can share a commit."""
         sends: list[_Write] = []
         fifo_sends: list[_Write] = []
@@ -198,7 +204,7 @@ class Pipeline:
                     serving = self._prepare_receives(group, queue, permit, started_ns)
                 elif operation.name not in _SENDS:
                     serving = self._prepare_deletes(group, queue, deletes, started_ns)
-                else:
+                elif not (may_hold and queue.uid in self._last_sends and self._hold(group, queue, started_ns)):
                     if queue.pool is not None and len(group.calls) > 1:
                         groups += _split_off_keyed(group)
                     elif queue.settings.is_fifo and not engine.cluster.is_standalone:
@@ -213,6 +219,37 @@ class Pipeline:
         for writes, act in ((sends, self._send), (fifo_sends, self._send), (deletes, self._delete)):
             if writes:
                 self._start(self._commit(writes, act(writes), started_ns), [write.group for write in writes])
+
+    def _hold(self, group: _Group, queue: Queue, started_ns: int) -> bool:
+        """Returns whether these sends are served after the queue's latest ones. Those of a full group do not wait."""
+        key = group.operation.name, id(group.caller), queue.uid
+        held = self._held.get(key)
+        if held is None and len(group.calls) < group.calls_max:
+            self._held[key] = group
+            self._start(self._serve_after(self._last_sends[queue.uid], key, started_ns), [group])
+        elif held is not None and len(held.calls) + len(group.calls) <= group.calls_max:
+            for call in group.calls:
+                call.connection.run = held.calls[0].connection.run
+            held.calls += group.calls
+        else:
+            return False
+        return True
+
+    async def _serve_after(self, ended: asyncio.Future[None], key: tuple[str, int, int], started_ns: int) -> None:
+        try:
+            await asyncio.wait((ended,), timeout=JOIN_S_MAX)
+        finally:
+            group = self._held.pop(key)
+        self._serve([group], started_ns, may_hold=False)
+
+    async def _send_as_last(self, write: _Write, queue: Queue) -> list[_Output]:
+        ended = self._last_sends[queue.uid] = self._loop.create_future()
+        try:
+            return await self._send([write])
+        finally:
+            ended.set_result(None)
+            if self._last_sends.get(queue.uid) is ended:
+                del self._last_sends[queue.uid]
 
     def _start(self, serving: _Serving, groups: Sequence[_Group]) -> None:
         run = run_eagerly(serving, self._loop)
@@ -321,7 +358,9 @@ class Pipeline:
             raise _NotJoinable
         write = _Write(group, (queue, group.caller.sender_id, inputs), permit)
         if not is_joinable:
-            return self._commit([write], self._send([write]), started_ns)
+            may_be_joined = not (engine.cluster.is_standalone or queue.settings.is_fifo)
+            sending = self._send_as_last(write, queue) if may_be_joined else self._send([write])
+            return self._commit([write], sending, started_ns)
         joined.append(write)
         return None
 

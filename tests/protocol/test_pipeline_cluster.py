@@ -12,7 +12,7 @@ from cqs.store.interface import Wanted
 from tests.cluster import two_nodes
 from tests.protocol.test_pipeline import Site, list_codes
 from tests.protocol.world import headers_of
-from tests.waiting import yield_until
+from tests.waiting import yield_a_while, yield_until
 
 
 async def prepare_calls(site, node, queue):
@@ -144,3 +144,30 @@ async def test_sends_and_deletes_that_the_store_refuses_are_throttled_without_ef
 
     assert codes[refused] == list(filter(None, codes)) == ["RequestThrottled"] * 2
     assert "".join(one.body for one in await node.stored(queue)) == {"append": "cd", "delete": "abcdxx"}[step]
+
+
+@pytest.mark.parametrize("is_cancelled", [False, True])
+async def test_sends_behind_a_write_share_the_next_and_hold_up_no_other_queue(is_cancelled, monkeypatch):
+    _, node, _, queue = await two_nodes()
+    site, other, may_end, append = Site().serve(node), await node.create("other"), asyncio.Event(), node.store.append
+    monkeypatch.setattr("cqs.api.pipeline.JOIN_S_MAX", 600)
+
+    async def append_slowly(target, messages):
+        if target.uid == queue.uid:
+            await may_end.wait()
+        await append(target, messages)
+
+    node.store.append, sends = append_slowly, []
+    for body in "abc":
+        sends.append(site.send(queue.name, body))
+        assert await list_codes([site.send(other.name)]) == [""]
+    if is_cancelled:
+        sends[1].run.cancel()
+        await yield_a_while()
+        sends[1:] = [site.send(queue.name, body) for body in "de"]
+        await yield_a_while()
+
+    may_end.set()
+
+    assert await list_codes(sends) == ["", "", ""] and sends[0].run is not sends[1].run is sends[2].run
+    assert [one.body for one in await node.stored(queue)] == list("ade" if is_cancelled else "abc")
