@@ -38,6 +38,7 @@ from cqs.store.cassandra.driver.failure_detector import GivenUp
 from cqs.store.cassandra.driver.scheduler import Line, Turn
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.statements import Decision
+from cqs.store.cassandra.write_batcher import WAIT_S_MAX
 from cqs.store.interface import Claim
 
 CLAIMS_MAX = 100
@@ -63,7 +64,7 @@ class ClaimBatcher:
     async def claim(self, call: Call) -> list[Claim] | Refused:
         """Returns the call's claims, or why it must wait and ask again. Raises StoreUnavailable; any claims that it may
         have made then expire. A claim that comes too late for its append is worse than none, so a call gets StoreBehind
-        while its queue is behind, and after it has waited for ROUND_S_MAX."""
+        while its queue is behind, and after it has waited for WAIT_S_MAX."""
         loop, scheduler = asyncio.get_running_loop(), self._session.scheduler
         key = (call.queue.shard_uid, call.queue.generation)
         scheduler.check(Line.CLAIMS, call.queue.storage_id)
@@ -85,7 +86,7 @@ class ClaimBatcher:
     async def _run(self, key: tuple[int, int]) -> None:
         waiting = self._waiting[key]
         while waiting:
-            if self._session.scheduler.now_s() - waiting[0].entered_s >= ROUND_S_MAX:
+            if self._session.scheduler.now_s() - waiting[0].entered_s >= WAIT_S_MAX:
                 if not (late := waiting.pop(0)).answer.done():
                     late.answer.set_exception(StoreBehind("Cassandra is too slow. Nothing was written."))
                 continue
@@ -171,7 +172,7 @@ class _Round:
         """Waits until the next write may be planned and sent. A plan that waited would have outdated numbers."""
         scheduler = self._session.scheduler
         since_s = self._calls[0].entered_s if is_first else scheduler.now_s()
-        turn = await scheduler.wait_for_turn(Line.CLAIMS, self._queue.storage_id, since_s, ROUND_S_MAX)
+        turn = await scheduler.wait_for_turn(Line.CLAIMS, self._queue.storage_id, since_s, WAIT_S_MAX)
         count = sum(len(call.wanted) for call in self._calls)
         while is_first and self._later and not self._later[0].has_waited:
             if (count := count + len(self._later[0].wanted)) > CLAIMS_MAX:

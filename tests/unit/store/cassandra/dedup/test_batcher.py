@@ -6,11 +6,12 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from cqs.errors import StoreBehind
-from cqs.store.cassandra.dedup.batcher import CLAIMS_MAX, ROUND_S_MAX, ClaimBatcher
+from cqs.store.cassandra.dedup.batcher import CLAIMS_MAX, ClaimBatcher
 from cqs.store.cassandra.dedup.rows import Call
 from cqs.store.cassandra.driver.congestion import WINDOW_MAX
 from cqs.store.cassandra.driver.scheduler import Line, Scheduler
 from cqs.store.cassandra.statements import Decision
+from cqs.store.cassandra.write_batcher import WAIT_S_MAX
 from cqs.testing.clock import ManualClock
 from tests.contract.store.home import Maker
 from tests.unit.store.cassandra.scheduling import fall_behind
@@ -67,7 +68,7 @@ async def test_claims_that_pile_up_behind_a_slow_write_are_refused_before_they_a
     claims.session.decide.side_effect = decide
     claims.busy.end()
     first, second = await claims.add("a"), await claims.add("b")
-    await fall_behind(claims, claims.session.scheduler, ROUND_S_MAX)
+    await fall_behind(claims, claims.session.scheduler, WAIT_S_MAX)
 
     assert isinstance((await claims.add("c")).exception(), StoreBehind)
     answer.set_result(Decision(True, []))
