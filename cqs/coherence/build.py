@@ -43,9 +43,9 @@ from cqs.coherence.recovery.fallback_leases import FallbackLeases
 from cqs.coherence.recovery.handoff import Handoff
 from cqs.coherence.recovery.lost_leases import LostLeases
 from cqs.coherence.recovery.originals import Originals
+from cqs.coherence.recovery.pages import Pages
 from cqs.coherence.recovery.repair import Repair
 from cqs.coherence.recovery.replaced_copies import ReplacedCopies
-from cqs.coherence.recovery.row_heads import RowHeads
 from cqs.coherence.recovery.suspect_cache import SuspectCache
 from cqs.coherence.recovery.sweep import Sweep
 from cqs.coherence.recovery.without_cache import WithoutCache
@@ -143,8 +143,8 @@ class Coherence:
         repeats = self.repeats = RepeatedSends(shared, intents, sync, updates, is_dedup_on)
         releases = Releases(shared, leases)
 
-        row_heads = RowHeads(shared, leases)
-        fallback = self.fallback = Fallback(shared, epochs, marks, leases, row_heads, faults, is_hint_on=not is_strict)
+        pages = Pages(shared, leases)
+        fallback = self.fallback = Fallback(shared, epochs, marks, leases, pages, faults, is_hint_on=not is_strict)
         repair = self.repair = Repair(shared, entries, missing, epochs, windows, dirty, marks, leases)
         self.handoff = Handoff(shared, dirty, marks, filler, repair)
         self.sweep = Sweep(shared, activity, entries, dirty, expiry, filler, repair)

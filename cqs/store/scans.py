@@ -13,7 +13,7 @@ from typing import Protocol
 from cqs import ids
 from cqs.message import Message
 from cqs.queue import Queue
-from cqs.store.interface import Stored
+from cqs.store.interface import Lease, Stored
 
 FilterConfirmed = Callable[[Queue, Sequence[int]], Awaitable[set[int]]]
 ReadUnderreplicated = Callable[[Queue, Sequence[int]], Awaitable[list[Message]]]
@@ -62,3 +62,8 @@ class StoreScans:
     scan_acknowledged: Callable[[Queue, int, int], AsyncIterator[list[Stored]]] | None = None
     """Yields the messages between two addresses in order, among them all that this data centre has acknowledged, even
     if they were late or have expired. None = the ordinary scan does that."""
+    find_leases: Callable[[Queue, Sequence[int]], Awaitable[list[Lease | None]]] | None = None
+    """A cheaper `leases`, which may also return those of deleted messages. None = the store has none."""
+    recheck_leases: Callable[[Queue, Sequence[Lease]], Awaitable[list[Lease | None]]] | None = None
+    """A cheaper one still, for unexpired leases that were written just after `find_leases`. It returns each, or a
+    concurrent one that has replaced it."""

@@ -4,14 +4,15 @@ Return-From-Cassandra.
 A cache is dirty if it may have missed a change. The store spreads a shard over partitions called rows. A lease is the
 numbered record of one receive, which says until when the message is hidden.
 
-    heads of rows ──► not leased, not hidden by this node, not delayed, not expired ──► recorded as hidden by this node
-                                                                                                  │
-    response ◄── entered into the cache ◄── lease stored and waited for ◄── content read: not deleted ◄──┘
+    page of free messages (`pages`) ──► recorded as hidden by this node ──► leases read: still free ──┐
+                                                                                                       │
+    response ◄── entered into the cache ◄── content read: not deleted ◄── lease stored and waited for ◄┘
+
+Each step is one request or a few for all messages of a take, which all waiting receives share (`without_cache`).
 
 The paper hides nothing in this mode and accepts many duplicates. Here each node remembers what it has delivered, and
-writes a lease before it responds. If there are other nodes, it reads the leases right before that write, since choosing
-takes many reads, and again a moment after it. The store keeps the lease with the highest number, and a node that finds
-another's lease gives way:
+writes a lease before it responds. If there are other nodes, it reads the leases again a moment after that write. The
+store keeps the lease with the highest number, and a node that finds another's lease gives way:
 
     this node                      another node                             a third
     ─────────                      ────────────                             ───────
@@ -21,15 +22,17 @@ another's lease gives way:
                                    lease of m written, number 3: 5 stays
     leases: m is mine              leases: m is another's, a collision      leases: m is another's; writes none
 
-So a duplicate needs a node that is several times slower than another between its first read and its write. A queue's
-consistency hint spreads the nodes over its K oldest messages; without one, they start with different rows.
+So a duplicate needs a node with the higher number that is slower, between its first read and its write, than the whole
+take of the other. Each row is assigned to a node. Others give its messages lower numbers, and wait longer while they
+have rivals, so only a stall of that node can cause one. With a consistency hint, rows do not count: the nodes are
+spread over the queue's K oldest messages.
 
 A FIFO queue returns nothing in this mode, since its order can't be kept without the cache; SQS allows an empty
 response. A message's content is read after its lease, because a delete removes both:
 
     this node                      consumer of m
     ─────────                      ─────────────
-    head: m, n
+    page: m, n
                                    deletes m, and its lease with it … acknowledged
     leases: none of m              in the other order, m would be delivered now
 
@@ -44,13 +47,14 @@ are ready in the cache, and withdraws its lease, which would otherwise hide a me
                                    fill m … last page: ready
     lease of m written                                          takes m: without the entry, both would have it
 
-Choosing takes several reads for each row, one after another. On a busy store that lasts many times as long as a fill
-or a repair, so it is given up when the cache is ready again.
+On a busy store, reading a page may last longer than a fill or a repair, so it is given up when the cache is ready
+again.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+import math
+from collections.abc import Callable, Container, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -65,24 +69,22 @@ from cqs.coherence.recovery import consistency_hint
 from cqs.coherence.recovery.consistency_hint import Hints
 from cqs.coherence.recovery.dirty_marks import DirtyMarks
 from cqs.coherence.recovery.fallback_leases import FallbackLeases
-from cqs.coherence.recovery.row_heads import HEAD_MAX, READ_AHEAD, RowHeads
+from cqs.coherence.recovery.pages import Page, Pages
 from cqs.coherence.shared import Mechanism
 from cqs.errors import CacheUnavailable
 from cqs.queue import Queue
-from cqs.sharding.rendezvous import Ring
 from cqs.sharding.shard import Shard, shard_of
 from cqs.store.interface import Lease, Stored
 from cqs.util.aio import run_until
 
 RIVALS_S_MAX = 0.25
 CACHE_POLL_S = 0.1
-CHOOSE_S = 2.0
-"""After so long a take that goes row by row makes do with the messages that it has, whose visibility timeouts are
-running. With a consistency hint, a take holds nothing until it has read all rows."""
+HANDICAP_MS = 500
+"""The receive numbers for another node's rows are those of so long ago."""
 LATE_MS = 5_000
 """A message that a take has held so long, and for half of its visibility timeout, is not delivered."""
 CHOICES_MAX = 3
-"""A take chooses again if all that it chose turns out to be deleted or damaged."""
+"""A take chooses again if all that it chose turns out to be taken, deleted or damaged."""
 Held = list[Received]
 
 
@@ -94,7 +96,7 @@ class Fallback(Mechanism):
     epochs: Epochs
     marks: DirtyMarks
     leases: FallbackLeases
-    row_heads: RowHeads
+    pages: Pages
     faults: FaultRecorder
     is_hint_on: bool
     """Whether the tag `cqs:consistency-hint` is honoured."""
@@ -109,44 +111,73 @@ class Fallback(Mechanism):
         chosen."""
         if queue.settings.is_fifo:
             return []
-        shard = shard_of(queue)
-        epoch = self.epochs.observe(shard)
-        began_ms, is_lost = self.clock.now_ms(), shard in self.marks or self.faults.has_seen(queue)
+        shard, count_max = shard_of(queue), request.count_max
         hint = consistency_hint.parse_tags(queue.tags) if self.is_hint_on else None
-        with self.hints.taking(shard, request.count_max), self.leases.writing(shard):
-            others = sum(node.is_open for node in self.cluster.membership.others)
-            k = None if hint is None else self.hints.choose_k(shard, hint, others, self.clock.now_ms())
-            held: Held = []
-            leased: Held = []
-            try:
-                choosing = self._choose_some(queue, k, request, held)
-                if not may_give_up:
-                    await choosing
-                elif not await run_until(choosing, partial(self._is_cache_ready, shard), CACHE_POLL_S):
-                    self.leases.discard(shard, [one.address for one in held])
-                    await self.leases.withdraw(queue, [], held)
+        with self.hints.taking(shard, count_max):
+            for _ in range(CHOICES_MAX):
+                others = sum(node.is_open for node in self.cluster.membership.others)
+                k = None if hint is None else self.hints.choose_k(shard, hint, others, self.clock.now_ms())
+                page = await self._fill_page(queue, count_max + (k or 1) - 1, may_give_up)
+                if page is None:
                     return None
-                chosen, began_s = held, self.clock.monotonic_s()
-                held = leased = await self._filter_free(queue, held)
-                if held:
-                    await self.store.lease(queue, to_leases(held))
-                if not request.visibility_ms:
-                    return held
-                if held and others:
-                    await self._wait_for_rivals(began_s)
-                kept = await self._enter_in_cache(queue, await self._filter_won(queue, held), epoch)
-                kept = self._filter_timely(queue, kept)
-                await self.leases.withdraw(queue, _subtract(leased, kept), _subtract(chosen, leased))
-            except BaseException:
-                self.leases.discard(shard, [one.address for one in held])
-                if request.visibility_ms:
-                    self.store.lease_soon(queue, [to_released_lease(received) for received in leased])
-                raise
-            finally:
-                if leased:
-                    self.faults.note_uncached(queue, began_ms, leased[0].sent_ms, is_lost)
-            if len(kept) < len(chosen):
-                self.hints.record_collision(shard, others, self.clock.now_ms())
+                is_stale, picked = bool(page.free), self.pages.pick(queue, page, count_max, k)
+                with self.leases.writing(shard):
+                    kept = await self._take_picked(queue, request, page, picked, k is not None) if picked else []
+                if len(kept) < len(picked):
+                    self.hints.record_collision(shard, others, self.clock.now_ms())
+                if kept or not is_stale:
+                    return kept
+                page.free = []
+        return []
+
+    async def _fill_page(self, queue: Queue, wanted: int, may_give_up: bool) -> Page | None:
+        """Returns the shard's page, or with `may_give_up` None if the cache is ready before that is read."""
+        filled: list[Page] = []
+
+        async def fill() -> None:
+            filled.append(await self.pages.fill(queue, wanted))
+
+        if not may_give_up:
+            await fill()
+        elif not await run_until(fill(), partial(self._is_cache_ready, shard_of(queue)), CACHE_POLL_S):
+            return None
+        return filled[0]
+
+    async def _take_picked(
+        self, queue: Queue, request: TakeRequest, page: Page, picked: Sequence[Stored], has_hint: bool
+    ) -> Held:
+        """Returns those of the picked messages that this node has leased and may deliver. Nothing may be awaited
+        between picking them and this call."""
+        shard, began_s, began_ms = shard_of(queue), self.clock.monotonic_s(), self.clock.now_ms()
+        epoch, is_lost = self.epochs.observe(shard), shard in self.marks or self.faults.has_seen(queue)
+        foreign = set[int]() if has_hint else {one.address for one in picked if page.is_foreign(one.address)}
+        hold = partial(self._hold, shard, request, foreign)
+        chosen, leased = list(map(hold, picked)), Held()
+        if request.visibility_ms:
+            self.pages.remove(page, [one.address for one in picked])
+        try:
+            leased = await self._filter_free(queue, page, picked, chosen, hold)
+            if leased:
+                await self.store.lease(queue, to_leases(leased))
+            if not request.visibility_ms:
+                return await self._add_contents(queue, leased)
+            if leased and any(node.is_open for node in self.cluster.membership.others):
+                await self._wait_for_rivals(began_s, is_yielding=bool(foreign) and began_s < page.contested_s)
+            won = await self._filter_won(queue, leased)
+            if len(won) < len(leased):
+                self.pages.record_rival(page, [one.address for one in _subtract(leased, won)])
+            kept = await self._enter_in_cache(queue, await self._add_contents(queue, won), epoch)
+            kept = self._filter_timely(queue, kept)
+            await self.leases.withdraw(queue, _subtract(leased, kept), _subtract(chosen, leased))
+        except BaseException:
+            self.leases.discard(shard, [one.address for one in chosen])
+            if request.visibility_ms:
+                self.store.lease_soon(queue, [to_released_lease(received) for received in leased])
+            page.restart_s = page.restarted_s = -math.inf
+            raise
+        finally:
+            if leased:
+                self.faults.note_uncached(queue, began_ms, min(one.sent_ms for one in leased), is_lost)
         return kept
 
     async def hide(
@@ -182,82 +213,68 @@ class Fallback(Mechanism):
             return shard not in self.marks.dirty and (await self.cache.state(shard)).residency is Residency.READY
         return False
 
-    async def _choose_some(self, queue: Queue, k: int | None, request: TakeRequest, held: Held) -> None:
-        for _ in range(CHOICES_MAX):
-            if not await self._choose(queue, k, request, held) or held:
-                return
-
-    async def _choose(self, queue: Queue, k: int | None, request: TakeRequest, held: Held) -> bool:
-        """Adds up to `count_max` messages to `held`: random ones of the queue's K oldest; without K the oldest of each
-        row, this node's rows first. Returns whether any seemed free."""
-        shard, count_max = shard_of(queue), request.count_max
-        rows = await self.row_heads.list_occupied(queue)
-        if k is not None:
-            ahead = max(READ_AHEAD * count_max, self.hints.count_wanted(shard) + count_max)
-            oldest = await self.row_heads.read_oldest(queue, rows, min(HEAD_MAX, k + ahead))
-            ours = self.leases.get_active(shard, self.clock.now_ms())  # may have grown while the rows were read
-            free = [one for one in oldest if one.address not in ours]
-            picked = [free[at] for at in consistency_hint.pick(k, len(free), count_max, self.shared.rng)]
-            await self._hold(queue, picked, request, held)
-            return bool(picked)
-        self.shared.rng.shuffle(rows)
-        is_any_free, end_s = False, self.clock.monotonic_s() + CHOOSE_S
-        for row in self.sort_own_rows_first(queue, rows):
-            hidden = len(self.leases.get_active(shard, self.clock.now_ms()))
-            free = (await self.row_heads.read(queue, row, min(HEAD_MAX, READ_AHEAD * count_max + hidden))).free
-            await self._hold(queue, free[: count_max - len(held)], request, held)
-            is_any_free |= bool(free)
-            if len(held) >= count_max or (held and self.clock.monotonic_s() >= end_s):
-                break
-        return is_any_free
-
-    def sort_own_rows_first(self, queue: Queue, rows: list[int]) -> list[int]:
-        """Puts the rows first that rendezvous hashing assigns to this node. Nodes that serve from the store at the same
-        time start with different rows, and meet only where theirs are empty."""
-        nodes = [node.name for node in self.cluster.membership.nodes if node.is_open]
-        if len(nodes) < 2:
-            return rows
-        ring, me = Ring(dict.fromkeys(nodes, 1.0)), self.cluster.name
-        return sorted(rows, key=lambda row: ring.owner(b"%d/%d" % (queue.storage_id, row)) != me)
-
-    async def _hold(self, queue: Queue, free: list[Stored], request: TakeRequest, held: Held) -> None:
-        """Adds these messages to `held`, unless they were deleted meanwhile. Nothing may be awaited between checking
-        what this node holds and this call."""
-        if not free:
-            return
-        shard, now_ms = shard_of(queue), self.clock.now_ms()
-        new = [self._build_received(one, now_ms, request) for one in free]
-        held += new
+    def _hold(self, shard: Shard, request: TakeRequest, foreign: Container[int], message: Stored) -> Received:
+        """Plans the message's next lease, and records it as hidden by this node."""
+        now_ms, last = self.clock.now_ms(), message.lease
+        handicap_ms = HANDICAP_MS if message.address in foreign else 0
+        received = Received(
+            address=message.address,
+            sent_ms=message.sent_ms,
+            group=message.group,
+            sequence=message.sequence,
+            message=None,
+            receive_count=1 + (last.receive_count if last is not None else 0),
+            first_receive_ms=last.first_receive_ms if last is not None and last.first_receive_ms else now_ms,
+            receive_number=self.leases.next_number(
+                now_ms, self.shared.rng, last.receive_number if last else 0, handicap_ms
+            ),
+            received_ms=now_ms,
+            hidden_until_ms=request.compute_deadline_ms(now_ms),
+        )
         if request.visibility_ms:
-            for given in to_leases(new):
-                self.leases.add(shard, given)
-        read = {message.address: message for message in await self.store.read(queue, [one.address for one in new])}
-        gone = [one.address for one in new if one.address not in read]
-        self.leases.discard(shard, gone)
-        self.row_heads.pass_over(gone)
-        held[-len(new) :] = [replace(one, message=read[one.address]) for one in new if one.address in read]
+            self.leases.add(shard, *to_leases([received]))
+        return received
 
-    async def _filter_free(self, queue: Queue, held: Held) -> Held:
-        """Returns the messages that no other node has leased since they were chosen."""
-        if not held or not self.cluster.membership.others:
-            return held
-        leases, now_ms = await self.store.leases(queue, [one.address for one in held]), self.clock.now_ms()
-        taken = [lease.address for lease in leases if lease is not None and lease.hidden_until_ms > now_ms]
-        self.leases.discard(shard_of(queue), taken)
-        return [one for one in held if one.address not in taken]
+    async def _filter_free(
+        self, queue: Queue, page: Page, picked: Sequence[Stored], held: Held, hold: Callable[[Stored], Received]
+    ) -> Held:
+        """Returns the messages that nobody has leased since the page was read, or whose lease is over again."""
+        find = self.scans.find_leases or self.store.leases
+        free, taken = Held(), list[int]()
+        for one, planned, lease in zip(picked, held, await find(queue, [one.address for one in held]), strict=True):
+            if not self.pages.is_lease_over(queue, lease):
+                taken.append(one.address)
+            else:
+                free.append(planned if lease in (None, one.lease) else hold(replace(one, lease=lease)))
+        if taken:
+            self.leases.discard(shard_of(queue), taken)
+            self.pages.record_rival(page, taken)
+        return free
 
-    async def _wait_for_rivals(self, began_s: float) -> None:
+    async def _add_contents(self, queue: Queue, held: Held) -> Held:
+        """Returns the messages with their contents, without those that are deleted or damaged."""
+        found = await self.store.read(queue, [one.address for one in held]) if held else []
+        read = {message.address: message for message in found}
+        gone = [one.address for one in held if one.address not in read]
+        self.leases.discard(shard_of(queue), gone)
+        self.pages.pass_over(gone)
+        return [replace(one, message=read[one.address]) for one in held if one.address in read]
+
+    async def _wait_for_rivals(self, began_s: float, *, is_yielding: bool) -> None:
         """Waits twice as long as this node took to read the leases and write its own, so that a slower node's is there
-        too."""
+        too. One that `is_yielding` to the owner of the rows waits RIVALS_S_MAX longer."""
         if (took_s := self.clock.monotonic_s() - began_s) > 0:
-            await self.clock.sleep(min(2 * took_s, RIVALS_S_MAX))
+            await self.clock.sleep(min(2 * took_s, RIVALS_S_MAX) + is_yielding * RIVALS_S_MAX)
 
     async def _filter_won(self, queue: Queue, held: Held) -> Held:
         """Returns the messages whose stored lease is ours. One without a lease was received by another node and
         deleted."""
         if not held or not self.cluster.membership.others:
             return held
-        leases = await self.store.leases(queue, [one.address for one in held])
+        if self.scans.recheck_leases is None:
+            leases = await self.store.leases(queue, [one.address for one in held])
+        else:
+            leases = await self.scans.recheck_leases(queue, to_leases(held))
         return self._keep_ours(queue, held, [None if lease is None else lease.receive_number for lease in leases])
 
     def _filter_timely(self, queue: Queue, held: Held) -> Held:
@@ -299,21 +316,6 @@ class Fallback(Mechanism):
             for ours, entry in zip(held, cached, strict=True)
         ]
         return self._keep_ours(queue, held, numbers)
-
-    def _build_received(self, message: Stored, now_ms: int, request: TakeRequest) -> Received:
-        last = message.lease
-        return Received(
-            address=message.address,
-            sent_ms=message.sent_ms,
-            group=message.group,
-            sequence=message.sequence,
-            message=None,
-            receive_count=1 + (last.receive_count if last is not None else 0),
-            first_receive_ms=last.first_receive_ms if last is not None and last.first_receive_ms else now_ms,
-            receive_number=self.leases.next_number(now_ms, self.shared.rng, last.receive_number if last else 0),
-            received_ms=now_ms,
-            hidden_until_ms=request.compute_deadline_ms(now_ms),
-        )
 
 
 def _subtract(held: Held, others: Held) -> Held:

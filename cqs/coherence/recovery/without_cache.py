@@ -101,6 +101,7 @@ class WithoutCache(Mechanism):
             return []
         if cluster.homes is not None and not await cluster.homes.may_serve_from_store(shard):
             return []
-        if not await self.registry_sync.is_current(queue):
+        may_be_retired = shard not in self.marks.own or self.registry_sync.may_be_retired(queue)
+        if may_be_retired and not await self.registry_sync.is_current(queue):
             return []
         return await self.fallback.take(queue, msgspec.structs.replace(request, count_max=len(wanted)), may_give_up)

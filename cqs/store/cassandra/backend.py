@@ -91,6 +91,8 @@ class CassandraBackend(Backend):
             incremental_scan=self.store.incremental_scan,
             filter_on_all_replicas=lambda queue, addresses: messages.existing(queue.storage_id, addresses, REPLICAS),
             scan_acknowledged=self.store.scanner.scan_acknowledged,
+            find_leases=self.store.lease_rows.find,
+            recheck_leases=self.store.lease_rows.recheck,
         )
 
     def report(self) -> StoreReport:

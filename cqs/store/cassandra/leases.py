@@ -31,6 +31,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequen
 from functools import partial
 from typing import NamedTuple
 
+from cachetools import LRUCache
 from msgspec.structs import astuple, replace
 
 from cqs import ids
@@ -55,7 +56,9 @@ RANGE_ROWS_MIN = 16
 RANGES_AT_ONCE = 16
 READS_AT_ONCE = 500
 """The maximum number of concurrent reads of one `find`. Leases of 12 hours are spread over 720 minutes."""
-MINUTES_NOTED_MAX = 50_000
+MINUTES_NOTED_MAX, QUEUES_MAX = 50_000, 2_000
+RIVAL_MS = 5_000
+"""How far apart the ends of two leases may be that nodes give at once with the same timeout."""
 
 
 class Seen(NamedTuple):
@@ -112,6 +115,7 @@ class Leases:
         self._clock = clock
         self._time = time
         self._noted: dict[tuple[int, int], None] = {}
+        self._last_minutes: LRUCache[int, list[int]] = LRUCache(QUEUES_MAX)
         self._handed_us = 0
 
     def stamped(self, leases: Sequence[Lease]) -> list[Lease]:
@@ -193,21 +197,33 @@ class Leases:
         return [_from_receive(row, columns) for columns in await self._session.read(cql.SCAN_RECEIVES, values)]
 
     async def find(self, queue: Queue, addresses: Sequence[int]) -> list[Lease | None]:
-        """Returns the newest lease of each message, in order, or None for one that has none."""
+        """Returns the newest lease of each message, in order, or None for one that has none. A deleted one may."""
+        return await self._find(queue, addresses, await self._minutes(queue), has_ended=True)
+
+    async def recheck(self, queue: Queue, leases: Sequence[Lease]) -> list[Lease | None]:
+        """Returns the newest lease of each of these messages, which were leased a moment after `find`. It reads only
+        the unexpired minutes that were known then, and those around the leases' own."""
+        now = self._time.now_ms() // MINUTE_MS
+        minutes = {minute for minute in self._last_minutes.get(queue.storage_id, ()) if minute >= now}
+        minutes |= {(one.hidden_until_ms + ms) // MINUTE_MS for one in leases for ms in (-RIVAL_MS, 0, RIVAL_MS)}
+        return await self._find(queue, [one.address for one in leases], sorted(minutes), has_ended=False)
+
+    async def _find(
+        self, queue: Queue, addresses: Sequence[int], minutes: Sequence[int], *, has_ended: bool
+    ) -> list[Lease | None]:
         newest: Newest = {}
         storage_id = queue.storage_id
-        chunks = cql.split_keys(addresses)
-        minutes = await self._minutes(queue)
         leases = [
             partial(
                 self._session.read,
                 cql.FIND_LEASES,
-                (storage_id, minute, [(ids.key_of(address), ids.tail_of(address)) for address in chunk]),
+                (storage_id, some, [(ids.key_of(address), ids.tail_of(address)) for address in chunk]),
             )
-            for minute in minutes
-            for chunk in chunks
+            for some in cql.split_keys(minutes, cql.PARTITION_KEYS_MAX)
+            for chunk in cql.split_keys(addresses)
         ]
-        asked = [(row, part) for row, some in by_row(addresses).items() for part in cql.split_keys(some)]
+        rows = by_row(addresses) if has_ended else {}
+        asked = [(row, part) for row, some in rows.items() for part in cql.split_keys(some)]
         receives = [
             partial(
                 self._session.read, cql.FIND_RECEIVES, (storage_id, row, [split_address(address) for address in some])
@@ -224,7 +240,9 @@ class Leases:
     async def _minutes(self, queue: Queue) -> list[int]:
         await self._time.look()
         oldest = self._time.now_ms() // MINUTE_MS - LOOK_BACK_MINUTES
-        return [columns[0] for columns in await self._session.read(cql.LEASE_MINUTES, (queue.storage_id, oldest))]
+        found = await self._session.read(cql.LEASE_MINUTES, (queue.storage_id, oldest))
+        minutes = self._last_minutes[queue.storage_id] = [columns[0] for columns in found]
+        return minutes
 
 
 def _from_lease(columns: Row) -> Seen:

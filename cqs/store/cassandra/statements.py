@@ -143,7 +143,7 @@ READ_LEASES = _read(
 )
 FIND_LEASES = _read(
     "SELECT at, tail, number, hidden_until_ms, receive_count, first_receive_ms, WRITETIME(hidden_until_ms) FROM leases"
-    " WHERE queue_id = ? AND minute = ? AND (at, tail) IN ?"
+    " WHERE queue_id = ? AND minute IN ? AND (at, tail) IN ?"
 )
 INSERT_RECEIVE = _write(
     "INSERT INTO receives (queue_id, row, at, incarnation, number, hidden_until_ms, receive_count, first_receive_ms)"
@@ -368,7 +368,7 @@ def whole(rows: Iterable[Row]) -> list[Row]:
 
 def count_partitions(statement: Statement, values: Sequence[Any]) -> int:
     """Returns how many of a queue's partitions a read covers."""
-    return len(values[1]) if statement is OCCUPIED_ROWS else 1
+    return len(values[1]) if statement in (OCCUPIED_ROWS, FIND_LEASES) else 1
 
 
 def count_bytes(values: Iterable[object]) -> int:

@@ -65,8 +65,8 @@ class CassandraStore:
         self.rescans = Rescans(clock)
         deep = DeepScans(self.session, time, tombstones, self.rescans, options.rows, require)
         self.scanner = Scanner(self.session, self.messages, self.marks, tombstones, deep, clock, options.rows)
-        self._leases = Leases(self.session, self.partitions, clock, time)
-        self.keeper = LeaseCache(clock, self.messages.existing, self._leases.write_ended)
+        self.lease_rows = Leases(self.session, self.partitions, clock, time)
+        self.keeper = LeaseCache(clock, self.messages.existing, self.lease_rows.write_ended)
         """Keeps this process's leases until they expire, to preserve their receive counts."""
         self._soon = LeaseBuffers(self._write_leases)
         self.takeovers = InDoubtResolver(self.session, self.messages, clock)
@@ -217,7 +217,7 @@ class CassandraStore:
     ) -> AsyncIterator[list[Stored]]:
         self._check_open()
         pages = self.scanner.scan(queue, start, end)
-        return self._leases.join(queue, pages) if has_leases else pages
+        return self.lease_rows.join(queue, pages) if has_leases else pages
 
     def deep_scan(self, queue: Queue, *, end: int = ids.END) -> AsyncIterator[list[Stored]]:
         """Yields pages like `scan` without leases, for sweeps: when repeated, it also finds what marks hide, such as
@@ -239,11 +239,11 @@ class CassandraStore:
     async def lease(self, queue: Queue, leases: Sequence[Lease]) -> None:
         self._check_open()
         self._soon.overtake(queue.storage_id, leases)
-        await self._write_leases(queue.storage_id, self._leases.stamped(leases))
+        await self._write_leases(queue.storage_id, self.lease_rows.stamped(leases))
 
     def lease_soon(self, queue: Queue, leases: Sequence[Lease]) -> None:
         if self._is_open:
-            self._soon.add(queue.storage_id, self._leases.stamped(leases))
+            self._soon.add(queue.storage_id, self.lease_rows.stamped(leases))
 
     def take_lease_failures(self) -> int:
         """Returns how many leases of `lease_soon` could not be written since the last call."""
@@ -252,9 +252,9 @@ class CassandraStore:
 
     async def _write_leases(self, storage_id: int, leases: Sequence[Lease]) -> None:
         left_over = self.keeper.hold(storage_id, leases)
-        await self._leases.write(storage_id, leases)
+        await self.lease_rows.write(storage_id, leases)
         if left_over:
-            await self._leases.write_ended(storage_id, left_over)
+            await self.lease_rows.write_ended(storage_id, left_over)
 
     def _forget_leases(self, queue: Queue, addresses: Sequence[int]) -> None:
         self._soon.discard(queue.storage_id, addresses)
@@ -262,7 +262,7 @@ class CassandraStore:
 
     async def leases(self, queue: Queue, addresses: Sequence[int]) -> list[Lease | None]:
         self._check_open()
-        known = await self._leases.find(queue, addresses)
+        known = await self.lease_rows.find(queue, addresses)
         there = await self.messages.existing(queue.storage_id, [lease.address for lease in known if lease])
         return [lease if lease is not None and lease.address in there else None for lease in known]
 

@@ -1,0 +1,196 @@
+"""Keeps a page of each shard's oldest free messages, for the receives that can't use the cache.
+
+A message is free if it is deliverable and no receive holds it. One that has reached its maximum receive count is left
+to the cache, whose next receive moves it to the dead-letter queue.
+
+    store   ░░░░ deleted ░░░░ ·· held ·· ab·ab·ab·ab │ ababab …
+                                         └── page ───┘ the next read goes on here
+
+A page that runs short is continued. It is read anew from the beginning now and then, which finds the messages that
+have become free again or were stored late. Each pause is a multiple of what the read before it took, so searching
+takes only part of the time, however slow the store is and however many messages are hidden.
+
+A page only proposes messages: each is checked against the store before it is delivered (`fallback`). It holds no
+contents, since reading them is that check.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import sys
+from collections.abc import AsyncGenerator, Callable, Sequence
+from contextlib import aclosing
+from dataclasses import dataclass, field
+from itertools import islice
+from operator import attrgetter
+from typing import cast
+
+from cachetools import LRUCache, TTLCache
+
+from cqs import ids
+from cqs.coherence.recovery import consistency_hint
+from cqs.coherence.recovery.fallback_leases import FallbackLeases
+from cqs.coherence.shared import Mechanism
+from cqs.pool import tenant_of
+from cqs.queue import Queue
+from cqs.sharding.rendezvous import Ring
+from cqs.sharding.shard import shard_of
+from cqs.store.interface import Lease, Stored
+
+KEPT_MAX, KEPT_S = 100_000, 300.0
+"""The most messages in all pages, at about 0.3 kB each, and how long an unused page is kept."""
+FRESH_S = 1.0
+"""A page that has enough messages is used for at least so long."""
+OVERLAP_MS = 2_000
+"""Reads go over the newest messages again, since those with earlier addresses may still be on their way."""
+END_PAUSE, END_PAUSE_S_MAX, RESTART_PAUSE = 3, 1.0, 10
+"""The pauses after a read that found the end of the queue, and before a restart, in multiples of the read's time."""
+SKIPPED_MIN, SKIPPED_MAX, PAUSE_S_PER_SKIPPED = 1_000, 200_000, 0.0001
+"""So many hidden messages also postpone the restart. One receive skips SKIPPED_MAX, and the next goes on from there."""
+CONTESTED_S = 10.0
+_PAGE_WEIGHT = 5
+_ADDRESS = attrgetter("address")
+_UNREADABLE_MAX = 10_000
+
+
+@dataclass(slots=True, eq=False)
+class Page:
+    """Holds the messages of one shard that were free when they were read. Times are of the monotonic clock."""
+
+    free: list[Stored] = field(default_factory=list)
+    foreign_rows: set[int] = field(default_factory=set)
+    """The rows that are assigned to other nodes."""
+    next: int = 0
+    """The address at which the next read goes on."""
+    skipped: int = 0
+    """How many hidden messages the reads since the last restart have passed."""
+    restarted_s: float = -math.inf
+    restart_s: float = -math.inf
+    read_s: float = -math.inf
+    """When the next restart and the next read are due."""
+    contested_s: float = -math.inf
+    """Until when another node is taken to serve the shard too."""
+    reading: asyncio.Lock = field(default_factory=asyncio.Lock)
+
+    def is_foreign(self, address: int) -> bool:
+        return ids.row_of(address) in self.foreign_rows
+
+
+@dataclass(eq=False)
+class Pages(Mechanism):
+    """Chooses the messages that receives try to take from the store. A shard has one reader on each node."""
+
+    leases: FallbackLeases
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        self._by_shard: TTLCache[int, Page] = TTLCache(KEPT_MAX, KEPT_S, self.clock.monotonic_s, _weigh)
+        self._unreadable: LRUCache[int, None] = LRUCache(_UNREADABLE_MAX)
+
+    async def fill(self, queue: Queue, wanted: int) -> Page:
+        """Returns the shard's page, with `wanted` messages if the store has them and a read is due. It is empty only
+        after a read that began during this call. Raises StoreUnavailable."""
+        page = self._by_shard.setdefault(queue.storage_id, Page())
+        async with page.reading:
+            now_s = self.clock.monotonic_s()
+            is_old = now_s >= max(page.restart_s, page.restarted_s + FRESH_S)
+            if not page.free and now_s < page.read_s:
+                await self.clock.sleep(page.read_s - now_s)
+            if is_old or not page.free or (len(page.free) < wanted and now_s >= page.read_s):
+                await self._read(queue, page, wanted)
+                self._by_shard[queue.storage_id] = page
+        return page
+
+    def pick(self, queue: Queue, page: Page, count_max: int, k: int | None) -> list[Stored]:
+        """Returns up to `count_max` of the page's messages: random ones of the K oldest, and without K its first."""
+        is_free = self._build_filter(queue)
+        if k is None:
+            picked = list(islice(filter(is_free, page.free), count_max))
+        else:
+            free = sorted(filter(is_free, page.free), key=_ADDRESS)
+            picked = [free[at] for at in consistency_hint.pick(k, len(free), count_max, self.shared.rng)]
+        if len(picked) < count_max:
+            page.free = picked.copy()
+        return picked
+
+    def remove(self, page: Page, addresses: Sequence[int]) -> None:
+        """Takes messages off the page that this node is about to hide."""
+        gone = set(addresses)
+        page.free = [one for one in page.free if one.address not in gone]
+
+    def record_rival(self, page: Page, addresses: Sequence[int]) -> None:
+        """Records that other nodes have taken these messages. They will go on in their own rows, so this node leaves
+        those to them until its next restart."""
+        page.contested_s = self.clock.monotonic_s() + CONTESTED_S
+        self.remove(page, addresses)
+        if any(map(page.is_foreign, addresses)):
+            page.free = [one for one in page.free if not page.is_foreign(one.address)]
+
+    def pass_over(self, addresses: Sequence[int]) -> None:
+        """Records that these messages could not be read. They are deleted or damaged, and no longer count as free."""
+        self._unreadable.update(dict.fromkeys(addresses))
+
+    def is_lease_over(self, queue: Queue, lease: Lease | None) -> bool:
+        """Returns whether a message with this last lease may be received from the store."""
+        receives_max = self.registry.get_receives_max(queue) or sys.maxsize
+        return lease is None or (lease.hidden_until_ms <= self.clock.now_ms() and lease.receive_count < receives_max)
+
+    def _build_filter(self, queue: Queue) -> Callable[[Stored], bool]:
+        now_ms, retention_ms, pool = self.clock.now_ms(), queue.settings.retention_ms, queue.pool
+        ours = self.leases.get_active(shard_of(queue), now_ms)
+        return lambda one: (
+            one.visible_ms <= now_ms < one.sent_ms + retention_ms
+            and one.address not in ours
+            and one.address not in self._unreadable
+            and (one.lease is None or self.is_lease_over(queue, one.lease))
+            and (pool is None or not pool.get_limits(tenant_of(one.group)).is_paused)
+        )
+
+    async def _read(self, queue: Queue, page: Page, wanted: int) -> None:
+        """Reads on, or from the beginning if that is due. A read that fails or is cancelled changes nothing."""
+        began_s, recent = self.clock.monotonic_s(), ids.first_at(self.clock.now_ms() - OVERLAP_MS)
+        is_restart, found, skipped, end = began_s >= page.restart_s, list[Stored](), 0, ids.END
+        lacking = wanted if is_restart else wanted - len(page.free)
+        scan = cast("AsyncGenerator[list[Stored]]", self.store.scan(queue, 0 if is_restart else page.next))
+        async with aclosing(scan):
+            async for stored in scan:
+                free = list(filter(self._build_filter(queue), stored))
+                found, skipped = found + free, skipped + len(stored) - len(free)
+                if len(found) >= lacking or skipped >= SKIPPED_MAX:
+                    end = stored[-1].address + 1
+                    break
+        now_s = self.clock.monotonic_s()
+        if is_restart:
+            page.free, page.skipped, page.restarted_s, page.restart_s = [], 0, now_s, math.inf
+        page.skipped += skipped
+        if skipped >= SKIPPED_MAX:
+            page.next = end
+        else:
+            page.next = min(end, max(recent, page.next if page.skipped >= SKIPPED_MAX else 1))
+            if page.restart_s == math.inf:
+                skipping_s = page.skipped * PAUSE_S_PER_SKIPPED if page.skipped >= SKIPPED_MIN else 0
+                page.restart_s = now_s + max(RESTART_PAUSE * (now_s - began_s), skipping_s)
+        page.read_s = now_s + (min(END_PAUSE * (now_s - began_s), END_PAUSE_S_MAX) if end >= recent else 0)
+        self._sort(queue, page, found)
+
+    def _sort(self, queue: Queue, page: Page, found: Sequence[Stored]) -> None:
+        """Adds messages to the page. Rendezvous hashing assigns each row to a node, which takes its own rows first. So
+        nodes meet only where theirs are empty. A row's messages stay together, since they can share requests."""
+        by_row: dict[int, list[Stored]] = {}
+        for one in sorted({one.address: one for one in (*page.free, *found)}.values(), key=_ADDRESS):
+            by_row.setdefault(ids.row_of(one.address), []).append(one)
+        page.foreign_rows = self.find_foreign_rows(queue, list(by_row))
+        page.free = [one for row in sorted(by_row, key=page.foreign_rows.__contains__) for one in by_row[row]]
+
+    def find_foreign_rows(self, queue: Queue, rows: Sequence[int]) -> set[int]:
+        """Returns those of the rows that are assigned to other nodes."""
+        nodes = [node.name for node in self.cluster.membership.nodes if node.is_open]
+        if len(nodes) < 2:
+            return set()
+        ring = Ring(dict.fromkeys(nodes, 1.0))
+        return {row for row in rows if ring.owner(b"%d/%d" % (queue.storage_id, row)) != self.cluster.name}
+
+
+def _weigh(page: Page) -> int:
+    return _PAGE_WEIGHT + len(page.free)
