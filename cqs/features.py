@@ -97,6 +97,7 @@ RECENT_SENDS = Feature(
     ("Message.invocation", "Invocation.key", "Invocation.attempt", "Invocation.origin", "_Meta.call"),
 )  # fmt: skip
 UNTAGGED_PAUSES = Feature("untagged pauses", "Pauses without a tag need", 1, False, ("Queue.untagged_until_ms",))
+ROW_OWNERS = Feature("row owners", "Receives that yield to the owner of a row need", 1, False, ())
 
 FEATURES = tuple(one for one in list(globals().values()) if isinstance(one, Feature))
 NAMES = tuple(one.name for one in FEATURES)

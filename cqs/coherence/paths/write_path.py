@@ -37,6 +37,7 @@ from cqs.coherence.repeated_sends import RepeatedSends
 from cqs.coherence.shared import Mechanism
 from cqs.errors import CqsError, OutcomeUnknown, StoreUnavailable, after_a_write
 from cqs.events import Write
+from cqs.features import RECENT_SENDS
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
@@ -118,7 +119,7 @@ class WritePath(Mechanism):
         is_ready = await self.updates.put(queue, entries, epoch)
         if not is_ready or epoch.epoch == UNKNOWN:
             await self.repeats.record(queue, messages, Stage.STORED)
-        if not is_ready or self.registry_sync.may_be_retired(queue):
+        if self._may_be_purged(queue, is_ready):
             with after_a_write(STORED):
                 await self.registry_sync.check_not_purged(queue)
 
@@ -154,17 +155,26 @@ class WritePath(Mechanism):
         opened: Sequence[Intent],
     ) -> None:
         """Makes appended messages receivable. Nobody would ever read them if another node has purged or deleted the
-        queue, so it is read again unless this node's view rules that out (`cqs.coherence.registry_sync`). A shard that
-        is not ready has it read too, since a node of an older version drops the shard in place of waiting."""
+        queue, so it is read again if that may have happened."""
         for queue, messages in parts:
             self.listener.sent(queue, messages)
         self.intents.end(opened)
         for (queue, messages), epoch in zip(parts, epochs, strict=True):
             put = self._put_together if queue.settings.is_fifo and not self.cluster.is_standalone else self.updates.put
             is_ready = await put(queue, self.entries.build_new(queue, messages), epoch)
-            if not self.cluster.is_standalone and (not is_ready or self.registry_sync.may_be_retired(queue)):
+            if not self.cluster.is_standalone and self._may_be_purged(queue, is_ready):
                 with after_a_write(STORED):
                     await self.registry_sync.check_not_purged(queue)
+
+    def _may_be_purged(self, queue: Queue, is_ready: bool) -> bool:
+        """Returns whether a send must read its queue again, since this node's view does not rule a purge out
+        (`cqs.coherence.registry_sync`). A shard that is not ready is a sign of one too, since a node from before 0.8.0
+        may drop the shard in place of waiting. Without such nodes, an unreachable cache causes no reads."""
+        if self.registry_sync.may_be_retired(queue):
+            return True
+        return not is_ready and (
+            shard_of(queue) not in self.dirty or bool(self.cluster.membership.find_others_without(RECENT_SENDS))
+        )
 
     async def _put_together(self, queue: Queue, entries: Sequence[Entry], epoch: ObservedEpoch) -> bool:
         """Adds stored FIFO messages to the cache, and returns whether the shard was ready and confirmed them. A

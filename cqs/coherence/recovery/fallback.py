@@ -72,6 +72,7 @@ from cqs.coherence.recovery.fallback_leases import FallbackLeases
 from cqs.coherence.recovery.pages import Page, Pages
 from cqs.coherence.shared import Mechanism
 from cqs.errors import CacheUnavailable
+from cqs.features import ROW_OWNERS
 from cqs.queue import Queue
 from cqs.sharding.shard import Shard, shard_of
 from cqs.store.interface import Lease, Stored
@@ -161,7 +162,7 @@ class Fallback(Mechanism):
                 await self.store.lease(queue, to_leases(leased))
             if not request.visibility_ms:
                 return await self._add_contents(queue, leased)
-            if leased and any(node.is_open for node in self.cluster.membership.others):
+            if leased and self._may_be_outbid(is_owner=not (has_hint or foreign)):
                 await self._wait_for_rivals(began_s, is_yielding=bool(foreign) and began_s < page.contested_s)
             won = await self._filter_won(queue, leased)
             if len(won) < len(leased):
@@ -259,6 +260,11 @@ class Fallback(Mechanism):
         self.leases.discard(shard_of(queue), gone)
         self.pages.pass_over(gone)
         return [replace(one, message=read[one.address]) for one in held if one.address in read]
+
+    def _may_be_outbid(self, *, is_owner: bool) -> bool:
+        """Returns whether another node's concurrent lease may have a higher number. Older versions yield to nobody."""
+        others = self.cluster.membership.others
+        return any(node.is_open and not (is_owner and node.knows(ROW_OWNERS)) for node in others)
 
     async def _wait_for_rivals(self, began_s: float, *, is_yielding: bool) -> None:
         """Waits twice as long as this node took to read the leases and write its own, so that a slower node's is there

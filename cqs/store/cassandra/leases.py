@@ -197,7 +197,8 @@ class Leases:
         return [_from_receive(row, columns) for columns in await self._session.read(cql.SCAN_RECEIVES, values)]
 
     async def find(self, queue: Queue, addresses: Sequence[int]) -> list[Lease | None]:
-        """Returns the newest lease of each message, in order, or None for one that has none. A deleted one may."""
+        """Returns the newest lease of each message, in order, or None for one that has none. It may be of a deleted
+        message."""
         return await self._find(queue, addresses, await self._minutes(queue), has_ended=True)
 
     async def recheck(self, queue: Queue, leases: Sequence[Lease]) -> list[Lease | None]:
