@@ -472,7 +472,10 @@ async def _serve_store(process: _Process, backend: Backend, pair: _Pair | None =
             pair.gateway.follow(engine)
         refused = pair.refused if pair else []
         is_interrupted = await stop.interrupts(_fill(engine, loaded, pair, refused))
-        readiness = Readiness(backend.check_health, cache, engine.cluster.membership, journal, engine.coherence.expiry)
+        store_title = "the store" if backend.is_local else backend.title
+        readiness = Readiness(
+            backend.check_health, cache, engine.cluster.membership, journal, engine.coherence.expiry, store_title
+        )
         readiness.sources["store"] = wiring.watch_saturation(engine, backend).check
         readiness.sources["damage"] = engine.coherence.damaged.describe_trouble
         readiness.sources["change log"] = lambda: engine.change_log.trouble

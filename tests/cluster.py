@@ -27,6 +27,7 @@ import pytest
 from cqs.cache.interface import Residency
 from cqs.cache.routed import RoutedCache, RoutedWakeups
 from cqs.cache.router import Router
+from cqs.clock import Clock
 from cqs.cluster.cluster import build_clustered, build_standalone
 from cqs.cluster.homes import COVER_MS, GRACE_FIFO_MS, HOLD_MS
 from cqs.cluster.membership import NODE_TTL_MS
@@ -58,10 +59,12 @@ def configure(version: int, *names: str):
 
 class Town:
     """What the nodes share. `servers` are names of cache servers in memory, or Redis processes. Nodes on Redis are
-    standalone and skip the bootstrap, so that only Redis carries news between them."""
+    standalone and skip the bootstrap, so that only Redis carries news between them. With a real `clock`, a test can't
+    let time pass. Towns that share a store need seeds that are far apart."""
 
-    def __init__(self, *servers: str | RedisProcess) -> None:
-        self.clock = ManualClock()
+    def __init__(self, *servers: str | RedisProcess, clock: Clock | None = None, seed: int = 0) -> None:
+        self.clock = clock or ManualClock()
+        self._seed = seed
         self.store = FailingStore(self.clock)
         self.cache = FailingCache(self.clock, random.Random(0), BODY_BUDGET_BYTES)
         self.caches: dict[str, FailingCache] = {}
@@ -98,7 +101,7 @@ class Town:
         assert not (self._processes and (datacenter or self.servers)), "Redis goes with no other cache or data centre"
         self._lives += 1
         parts = self._connect_redis(**options) if self._processes else self._connect_memory(name, datacenter, **options)
-        starting = make_bench(store=self.store, clock=self.clock, seed=self._lives, **parts)
+        starting = make_bench(store=self.store, clock=self.clock, seed=self._seed + self._lives, **parts)
         bench = self.nodes[name] = await (self.wait_for(starting) if self.servers else starting)
         return bench
 

@@ -520,3 +520,5 @@ class ServerReport(msgspec.Struct, frozen=True, kw_only=True):
     """Connections to the server, from anywhere."""
     is_left_alone: bool = False
     """The circuit breaker is open: calls fail at once for a while."""
+    is_lost: bool = False
+    """The router does not reach it, and it did not answer for this report either."""

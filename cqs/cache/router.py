@@ -217,15 +217,18 @@ class Router:
         return {name: server.run_id for name, server in self.servers.items() if server.is_reached}
 
     async def read_reports(self) -> dict[str, ServerReport]:
-        """Returns the status of each server, queried concurrently. Being out counts as a problem, except for a server
-        that is being added."""
+        """Returns the status of each server, queried concurrently. Being out counts as a problem while another
+        server takes its place, except for a server that is being added."""
         servers, out = self.servers, self.list.select(ServerState.OUT)
         reports, refusals = {}, {name: self._explain_refusal(name) for name in servers}
+        is_any_serving = any(map(self.is_usable, self.list.select(ServerState.IN)))
         for name, report in zip(
             servers, await asyncio.gather(*(one.report() for one in servers.values())), strict=True
         ):
-            problems = (refusals[name], *report.problems, _OUT if name in out and out[name].outages else "")
-            reports[name] = msgspec.structs.replace(report, problems=tuple(filter(None, problems)))
+            is_replaced = is_any_serving and name in out and out[name].outages > 0
+            problems = (refusals[name], *report.problems, _OUT if is_replaced else "")
+            is_lost = report.used_bytes is None and not servers[name].is_reached
+            reports[name] = msgspec.structs.replace(report, problems=tuple(filter(None, problems)), is_lost=is_lost)
         return reports
 
     def _connect(self, listed: ListedServer) -> CacheServer:

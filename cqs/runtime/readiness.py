@@ -14,18 +14,19 @@ Each degradation is logged once when it begins and once when it ends, even if nu
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from typing import NamedTuple
 
 import structlog
 
+from cqs.cache.interface import ServerReport
 from cqs.cluster.membership import Membership
 from cqs.coherence.expiry import Expiry
 from cqs.journal.journal import Journal
 from cqs.runtime.backends import CacheServers
 from cqs.store.backend import Health
 from cqs.util.disclosure import SEE_LOG, Refusal
-from cqs.util.failures import HANG, STORE, find_failures
+from cqs.util.failures import CACHE, HANG, STORE, find_failures
 from cqs.util.loops import Loop
 
 CHECK_S = 2.0
@@ -34,6 +35,7 @@ CLOCK_SKEW_MS_MAX = 2_000
 SHED_CHECKS = 3
 """How many checks in a row must fail before clients are sent to other nodes. They outlast the time in which all nodes
 notice that a Redis server has failed, or is back."""
+NO_REDIS = "No Redis server answers."
 _NUMBERS = re.compile(r"\d+(\.\d+)?")
 _log = structlog.get_logger("cqs.readiness")
 
@@ -52,10 +54,15 @@ def make_degradation(subject: str, text: str, name: str = "") -> Degradation:
     return Degradation(f"{subject} {name}: {_NUMBERS.sub('#', text)}", text, subject)
 
 
+def _join_sentences(*texts: str) -> str:
+    """Joins the texts, and ends each with a full stop if it has none."""
+    return " ".join(text if text.endswith((".", "?", "!")) else f"{text}." for text in texts)
+
+
 class Readiness:
     """Checks the store, the cache and the node's other parts, and tells whether calls should come here. It shows the
     state of the last check, but the present state of background work, of which the checks are a part. It belongs to the
-    event loop."""
+    event loop. `store_title` is what a sentence calls the store."""
 
     def __init__(
         self,
@@ -64,12 +71,14 @@ class Readiness:
         membership: Membership,
         journal: Journal | None = None,
         expiry: Expiry | None = None,
+        store_title: str = "the store",
     ) -> None:
         self._check_store = check_store
         self._cache = cache
         self._membership = membership
         self._journal = journal
         self._expiry = expiry
+        self._store_title = store_title
         self.fatal = ""
         """Why the server can't serve at all, or "" if it can."""
         self._shed_checks = 0
@@ -95,8 +104,8 @@ class Readiness:
         """Returns why calls should not come here, or "" if they may. A node that may not serve also names the store's
         trouble, which is the usual cause."""
         refusal, store = self._membership.exclusion.refusal, self._troubles.get("store")
-        reason = self.fatal or (f"{refusal} {store.text}" if refusal and store else refusal)
-        return reason or (" ".join([Refusal.SHEDDING, *self.troubles]) if self.is_shedding() else "")
+        reason = self.fatal or (_join_sentences(refusal, store.text) if refusal and store else refusal)
+        return reason or (_join_sentences(Refusal.SHEDDING, *self.troubles) if self.is_shedding() else "")
 
     def list_first_texts(self) -> list[str]:
         """Returns the troubles in the words that were logged when they began, which do not change while they last."""
@@ -111,7 +120,10 @@ class Readiness:
 
     async def check(self) -> None:
         """Checks once. Whatever does not answer is a degradation, never an error."""
-        found = [*await self._redis(), *find_clock_skew(self._membership)]
+        reports = await self._cache.reports()
+        trouble, is_fatal, refusals = self._check_store()
+        self._is_store_down = is_fatal or bool(self._membership.store_problem)
+        found = [*self._describe_redis(reports), *find_clock_skew(self._membership)]
         found += [make_degradation(subject, text) for subject, read in self.sources.items() if (text := read())]
         if self._journal is not None and self._journal.trouble:
             found.append(make_degradation("journal", self._journal.trouble))
@@ -124,10 +136,9 @@ class Readiness:
             found.append(Degradation("name", problem, "node name"))
         if problem := self._membership.exclusion.refusal:
             found.append(make_degradation("standby", problem))
-        trouble, is_fatal, refusals = self._check_store()
         found += [Degradation(text, text, "store") for text in refusals]
         if problem := self._membership.store_problem:
-            problem = " ".join([*refusals, problem])
+            problem = _join_sentences(*refusals, problem)
             text = f"The store is unreachable: sends and receives may fail. {problem}"
             if self._membership.is_cut_off:
                 text = self.fatal = f"{Refusal.NO_STORE} {problem}"
@@ -142,18 +153,20 @@ class Readiness:
         before, self._checked = self._checked, {one.kind: one for one in found}
         if ended := before.keys() - self._checked.keys():  # Work that failed for them may be tried again much later.
             self.failures.excuse(*(before[kind].subject for kind in ended))
-        self._is_store_down = is_fatal or bool(self._membership.store_problem)
         self._update()
 
     def _update(self) -> list[Degradation]:
-        """Returns the last check's problems with those of background work. An outage of the store says everything.
-        Work that fails for any other problem of the store or of Redis adds only its effects to that problem."""
+        """Returns the last check's problems with those of background work. An outage of the store, or of every Redis
+        server, says everything about the work that it stops. Work that fails for any other problem of the store or of
+        Redis adds only its effects to that problem."""
         found = dict(self._checked)
         if self._is_store_down:
             self.failures.excuse(STORE, HANG)
+        if any(kind.startswith(NO_REDIS) for kind in found):
+            self.failures.excuse(CACHE)
         for trouble in self.failures.list_troubles():
             if known := next((one for one in self._checked.values() if one.subject == trouble.cause), None):
-                found[known.kind] = known._replace(text=f"{known.text} {trouble.describe_effects()}")
+                found[known.kind] = known._replace(text=_join_sentences(known.text, trouble.describe_effects()))
             else:
                 kind = f"work: {trouble.cause}"
                 found[kind] = Degradation(kind, trouble.describe(), "background work")
@@ -170,13 +183,23 @@ class Readiness:
             if kind not in found:
                 _log.info("trouble_over", reason=one.text)
 
-    async def _redis(self) -> list[Degradation]:
-        reports = await self._cache.reports()
-        return [
-            make_degradation("Redis", f"Redis {name}: {problem}", name)
+    def _describe_redis(self, reports: Mapping[str, ServerReport]) -> list[Degradation]:
+        """Returns a degradation for each problem of each server, or only one if no node reaches any server. A node that
+        is cut off from a server which others reach does not serve that server's queues from the store."""
+        membership = self._membership
+        found = [
+            make_degradation(CACHE, f"Redis {name}: {problem}", name)
             for name, report in reports.items()
             for problem in report.problems
         ]
+        if not reports or any(
+            not one.is_lost or membership.is_reached_by_others(name) for name, one in reports.items()
+        ):
+            return found
+        opening = NO_REDIS
+        if not (self._is_store_down or membership.exclusion.refusal):
+            opening += f" Standard queues are served from {self._store_title}, and FIFO queues wait."
+        return [Degradation(opening, _join_sentences(opening, *(one.text for one in found)), CACHE)]
 
 
 def find_clock_skew(membership: Membership) -> Iterator[Degradation]:

@@ -1,4 +1,4 @@
-"""Drills of what is delivered while the store is slow or senders flood it, with clients that do not slow down.
+"""Drills of what is delivered while the store is slow, senders flood it or Redis is gone. Clients do not slow down.
 
     pytest tests/drills/test_delivery.py -s -k "TestCluster and flood"
 
@@ -9,6 +9,7 @@ same load.
 
 from __future__ import annotations
 
+import asyncio
 import time
 from collections.abc import Callable, Coroutine, Iterator, Sequence
 from dataclasses import dataclass
@@ -26,11 +27,13 @@ from deploy.cluster.cluster import Cluster, Share
 from deploy.cluster.ports import free_ports
 from deploy.pair.pair import Pair
 from tests import launcher
+from tests.drills.node_reports import list_troubles
 from tests.needs import needs
 
 pytestmark = pytest.mark.extended
 
 RATE, FIFO_RATE, QUIET_RATE = 300, 100, 10
+NO_REDIS_RATE, NO_REDIS_S = 500, 30
 FLOOD_RATE = 100_000
 """More than any server takes, so that all of a load's 1,000 connections are busy."""
 STEP_S = 5
@@ -44,6 +47,7 @@ SHARE_MIN = 0.05
 """Of the offered messages: below it, delivery does not count as going on."""
 UNKNOWN_SHARE_MAX = 0.01
 """Of all attempts, those that may fail with an unknown outcome."""
+DUPLICATE_SHARE_MAX = 0.001
 
 
 @dataclass(frozen=True)
@@ -75,6 +79,18 @@ def show(title: str, load: ScheduledLoad, span: Span) -> Span:
     for step in steps if len(steps) > 1 else ():
         print(f"  {step.end_s - span.start_s:3.0f} s, {step}")
     return span
+
+
+async def warm_up(endpoints: Sequence[str]) -> None:
+    async with (
+        ScheduledLoad(endpoints, Workload()) as load,
+        ScheduledLoad(endpoints, Workload(queues=2, groups=50)) as fifo,
+    ):
+        fifo.rate = FIFO_RATE / 5
+        await load.run(STEP_S, RATE / 3)
+        await load.run(WARM_UP_S - STEP_S, RATE)
+        await fifo.drain(DRAIN_S_MAX)
+        await load.drain(DRAIN_S_MAX)
 
 
 async def measure_usual(deployment: Deployment, load: ScheduledLoad, rate: float) -> tuple[Span, float]:
@@ -207,17 +223,6 @@ class TestCluster(Drills):
     @pytest.fixture(scope="class")
     @classmethod
     def deployment(cls) -> Iterator[Deployment]:
-        async def warm_up(endpoints: Sequence[str]) -> None:
-            async with (
-                ScheduledLoad(endpoints, Workload()) as load,
-                ScheduledLoad(endpoints, Workload(queues=2, groups=50)) as fifo,
-            ):
-                fifo.rate = FIFO_RATE / 5
-                await load.run(STEP_S, RATE / 3)
-                await load.run(WARM_UP_S - STEP_S, RATE)
-                await fifo.drain(DRAIN_S_MAX)
-                await load.drain(DRAIN_S_MAX)
-
         with Cluster({"dc1": Share(cassandra=1, redis=2, api=2)}) as cluster:
             endpoints = [node.endpoint for node in cluster.apis]
             uvloop.run(warm_up(endpoints))
@@ -263,3 +268,31 @@ def test_a_fresh_ring_of_three_delivers_from_its_first_second(seed):
         load, span, outcome = uvloop.run(run([node.endpoint for node in cluster.apis]))
         check_safety(cluster.apis, outcome)
     check_steps(load, span, SHARE_MIN * RATE)
+
+
+@needs("redis-server", "java", "mvn")
+@on_uvloop
+async def test_two_nodes_go_on_delivering_when_every_redis_is_killed(seed):
+    """Redis stays dead, so Cassandra also serves the drain."""
+    with Cluster({"dc1": Share(cassandra=1, redis=2, api=2)}) as cluster:
+        endpoints, ports = [node.endpoint for node in cluster.apis], [redis.port for redis in cluster.redises]
+        await warm_up(endpoints)
+        async with ScheduledLoad(endpoints, Workload(), seed) as load:
+            await load.run(SETTLE_S, NO_REDIS_RATE)
+            show("with Redis", load, await load.run(MEASURE_S))
+            for redis in cluster.redises:
+                redis.kill()
+            span = show("without Redis", load, await load.run(NO_REDIS_S))
+            reports = [await asyncio.to_thread(list_troubles, node) for node in cluster.apis]
+            print("\n/ready:", *reports, sep="\n  ")
+            outcome = await drain(load)
+        check_safety(cluster.apis, outcome)
+
+    check_steps(load, span, SHARE_MIN * NO_REDIS_RATE)
+    assert outcome.duplicates <= DUPLICATE_SHARE_MAX * outcome.acknowledged, outcome
+    for troubles in reports:
+        (text,) = (one for one in troubles if "Redis" in one)
+        opening, *reasons = text.split(". Redis ")
+        assert opening == "No Redis server answers. Standard queues are served from Cassandra, and FIFO queues wait"
+        assert len(reasons) == len(ports) and all(f":{port}" in text for port in ports), text
+        assert text.endswith(".") and "other servers" not in text and "stay slow" not in text, text

@@ -10,19 +10,22 @@ from typing import cast
 import pytest
 from structlog.testing import capture_logs
 
+from cqs.cache.interface import ServerReport
 from cqs.cluster.membership import MISSED_MAX, Membership
 from cqs.config import Config
 from cqs.config.settings import Backends
 from cqs.errors import StoreUnavailable
 from cqs.journal.journal import Journal
 from cqs.runtime.backends import CacheServers
-from cqs.runtime.readiness import Readiness
+from cqs.runtime.readiness import SHED_CHECKS, Readiness
 from cqs.store.backend import Health
 from cqs.store.cassandra.backend import CassandraBackend
 from cqs.store.coordination import MemoryCluster, MemoryCoordination, Node
 from cqs.store.interface import StoreHost, StoreReport
 from cqs.testing.clock import ManualClock
+from cqs.util.disclosure import Refusal
 from cqs.util.failures import CACHE, STORE, Work
+from tests.cluster import Town
 from tests.engine import make_bench
 
 
@@ -37,7 +40,7 @@ class Place:
         self.coordination.now_ms = self.store_ms  # type: ignore[method-assign]
         self.coordination.is_reached = self.is_reached  # type: ignore[method-assign]
         self.refusal, self.health = "", Health()
-        self.is_any_part_there = True
+        self.is_any_part_there, self.is_redis_lost = True, False
         self.membership = Membership(self.coordination, self.clock, Node(name="here", started_ms=0, beat_ms=0))
         cache = cast(CacheServers, SimpleNamespace(reports=self.reports))
         self.journal = SimpleNamespace(trouble="")
@@ -51,8 +54,11 @@ class Place:
             raise StoreUnavailable(self.refusal)
         return self.clock.now_ms() - self.ahead_ms
 
-    async def reports(self) -> dict[str, SimpleNamespace]:
-        return {name: SimpleNamespace(problems=problems) for name, problems in self.problems.items()}
+    async def reports(self) -> dict[str, ServerReport]:
+        return {
+            name: ServerReport(problems=tuple(problems), is_lost=self.is_redis_lost)
+            for name, problems in self.problems.items()
+        }
 
     async def check(self, **problems: str) -> list[tuple[str, str]]:
         self.clock.advance_ms(5_000)  # The store's clock is read only so often.
@@ -209,7 +215,7 @@ async def test_work_that_failed_for_a_problem_is_no_new_trouble_after_it_unless_
         return place.surroundings.troubles
 
     place.health = Health("The disk is full.") if cause == STORE else Health()
-    (trouble,) = await fail(**({"a": "can't be reached."} if cause == CACHE else {}))
+    (trouble,) = await fail(**({"a": "it is full"} if cause == CACHE else {}))
     assert trouble.endswith(". Nothing is swept.")
 
     place.health = Health()
@@ -233,3 +239,65 @@ async def test_a_lost_data_centre_is_named_and_not_only_the_work_that_it_stops(p
     place.membership.remote_problem = ""
     assert [event for event, _ in await place.check()] == ["trouble_over"]
     assert place.surroundings.troubles == ()
+
+
+async def test_the_loss_of_the_only_redis_is_told_once_and_without_the_effects_of_background_work(place: Place) -> None:
+    failures, place.is_redis_lost = place.surroundings.failures, True
+    failures.now_s = place.clock.monotonic_s
+    logs = []
+    for reason in ("no answer", *["Connection refused"] * 6):
+        failures.record(Work("sweep", "Nothing is swept."), 1, "No.", CACHE)
+        logs += await place.check(a=reason)
+
+    assert place.surroundings.troubles == (
+        "No Redis server answers. Standard queues are served from the store, and FIFO queues wait. "
+        "Redis a: Connection refused.",
+    )
+    assert [event for event, _ in logs + await place.check()] == ["trouble", "trouble_over"]
+
+
+async def test_without_redis_and_the_store_no_queue_is_said_to_be_served(place: Place) -> None:
+    place.is_redis_lost, place.refusal = True, "No quorum."
+
+    await place.check(a="no answer")
+
+    assert place.surroundings.troubles[0] == "No Redis server answers. Redis a: no answer."
+
+
+async def watch_cluster() -> tuple[Town, Readiness]:
+    """Returns three nodes on the servers x and y, and the readiness of node a."""
+    town = Town("x", "y")
+    node, *_ = [await town.node(name) for name in "abc"]
+    await town.beat()
+    cache = cast(CacheServers, SimpleNamespace(reports=node.router.read_reports))
+    return town, Readiness(Health, cache, node.engine.cluster.membership, store_title="Cassandra")
+
+
+async def test_a_server_that_is_out_is_said_to_be_replaced_only_while_another_answers() -> None:
+    town, readiness = await watch_cluster()
+    town.cut("x")
+    await town.pass_ms(10_000)
+    await readiness.check()
+    assert readiness.troubles[-1] == "Redis x: is out: its queues are served by the other servers"
+
+    town.cut("y")
+    await town.pass_ms(3_000)
+    await readiness.check()
+
+    assert readiness.troubles == (
+        "No Redis server answers. Standard queues are served from Cassandra, and FIFO queues wait. "
+        "Redis x: can't be reached. Redis y: can't be reached.",
+    )
+    assert readiness.explain_refusal() == ""
+
+
+async def test_a_node_that_alone_is_cut_off_from_redis_does_not_claim_to_serve_from_the_store() -> None:
+    town, readiness = await watch_cluster()
+    town.cut("x", "a")
+    town.cut("y", "a")
+    await town.pass_ms(10_000)
+
+    for _ in range(SHED_CHECKS):
+        await readiness.check()
+
+    assert readiness.explain_refusal() == f"{Refusal.SHEDDING} Redis x: can't be reached. Redis y: can't be reached."
