@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Sequence
 
 import msgspec
 
-from cqs.cache.interface import Counts
+from cqs.cache.interface import NO_REDIS, Counts
 from cqs.jobs.worker_report import QUEUE as WORKERS_QUEUE
 from cqs.metrics.declarations import CACHE_TROUBLE
 from cqs.metrics.depths import Depth
@@ -217,7 +217,7 @@ def find_cluster_alarms(context: RequestContext, all_nodes: Sequence[LocatedNode
     """Yields the alarms of cache servers, hosts of the store and other nodes, as far as known without querying them."""
     metrics, path = context.console.engine.metrics, context.links.to("/nodes")
     troubled = int(metrics.watched().get(CACHE_TROUBLE, 0))
-    if troubled:
+    if troubled and not any(one.startswith(NO_REDIS) for one in context.console.about.troubles()):
         whose = counted(troubled, "cache server is", "cache servers are")
         yield Alarm(DANGER, -1e17, f"{whose} unhealthy: the store answers for their queues, more slowly.", path, "See")
     report = metrics.store_report()

@@ -505,6 +505,10 @@ TOMBSTONE_MS = 60_000
 VESTING_LEASE_MS = 5_000
 
 
+NO_REDIS = "No Redis server answers."
+"""Begins the trouble of a node whose servers are all lost."""
+
+
 class ServerReport(msgspec.Struct, frozen=True, kw_only=True):
     """Describes a cache server's health and memory. Its figures are None if the server did not answer."""
 

@@ -19,7 +19,7 @@ from typing import NamedTuple
 
 import structlog
 
-from cqs.cache.interface import ServerReport
+from cqs.cache.interface import NO_REDIS, ServerReport
 from cqs.cluster.membership import Membership
 from cqs.coherence.expiry import Expiry
 from cqs.journal.journal import Journal
@@ -35,7 +35,6 @@ CLOCK_SKEW_MS_MAX = 2_000
 SHED_CHECKS = 3
 """How many checks in a row must fail before clients are sent to other nodes. They outlast the time in which all nodes
 notice that a Redis server has failed, or is back."""
-NO_REDIS = "No Redis server answers."
 _NUMBERS = re.compile(r"\d+(\.\d+)?")
 _log = structlog.get_logger("cqs.readiness")
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from cqs.admin.console import About
+from cqs.cache.interface import NO_REDIS
 from cqs.errors import CacheUnavailable, StoreUnavailable
 from cqs.identity import Role
 from cqs.metrics.declarations import CACHE_TROUBLE
@@ -206,6 +207,15 @@ async def test_what_the_node_stands_on_is_told_when_it_is_in_trouble() -> None:
     assert "Node api-2 can't reach 10.0.0.2:6379, 10.0.0.3:6379." in told
     assert "Store and cache unhealthy Nodes 2" in told
     assert "1 cache server is unhealthy" in of_one
+
+
+async def test_the_loss_of_every_redis_server_is_told_once() -> None:
+    desk = await make_desk(about=About(troubles=lambda: [f"{NO_REDIS} Redis a: no answer."]))
+    desk.bench.engine.metrics.watch(CACHE_TROUBLE, lambda: 1)
+    told = await words(desk)
+    await desk.client.close()
+
+    assert told.count(NO_REDIS) == 1 and "cache server is unhealthy" not in told
 
 
 @pytest.mark.parametrize("is_here_too", [False, True])
