@@ -62,7 +62,7 @@ class MemoryServer:
         self.is_closed = True
 
     async def report(self):
-        return ServerReport(problems=(self.trouble,) if self.trouble else ())
+        return ServerReport(problems=(self.trouble,) if self.trouble else (), is_lost=not self.is_reached)
 
     def reconnect(self):
         self.reconnects += 1

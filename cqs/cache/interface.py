@@ -525,4 +525,4 @@ class ServerReport(msgspec.Struct, frozen=True, kw_only=True):
     is_left_alone: bool = False
     """The circuit breaker is open: calls fail at once for a while."""
     is_lost: bool = False
-    """The router does not reach it, and it did not answer for this report either."""
+    """It does not answer at all, not even with a refusal."""

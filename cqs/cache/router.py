@@ -227,8 +227,7 @@ class Router:
         ):
             is_replaced = is_any_serving and name in out and out[name].outages > 0
             problems = (refusals[name], *report.problems, _OUT if is_replaced else "")
-            is_lost = report.used_bytes is None and not servers[name].is_reached
-            reports[name] = msgspec.structs.replace(report, problems=tuple(filter(None, problems)), is_lost=is_lost)
+            reports[name] = msgspec.structs.replace(report, problems=tuple(filter(None, problems)))
         return reports
 
     def _connect(self, listed: ListedServer) -> CacheServer:

@@ -215,7 +215,7 @@ class RedisServer:
 
     async def report(self) -> ServerReport:
         if not self._is_answering:
-            return self._report(self.link.reason)
+            return msgspec.structs.replace(self._report(self.link.reason), is_lost=not self.link.is_refused)
         try:
             fields = parse_info(await self.link.call(b"INFO"))
             check_fit(fields)

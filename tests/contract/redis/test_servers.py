@@ -124,6 +124,7 @@ class TestUnfitServers:
                 with pytest.raises(CacheUnavailable, match="is a replica"):
                     await cache.state(SHARD)
                 assert "is a replica" in (await cache.server.report()).problems[0]
+                assert not (await cache.server.report()).is_lost
 
     async def test_server_that_evicts_is_refused(self) -> None:
         with RedisProcess("--maxmemory", "100mb", "--maxmemory-policy", "allkeys-lru") as evicting:
@@ -151,6 +152,7 @@ class TestUnfitServers:
         absent = RedisServer(Address(path=f"{tmp_path}/nobody.sock"), Breaker(rng), rng, 0)
         async with cache_on(absent) as cache:
             assert "can't be reached" in (await cache.server.report()).problems[0]
+            assert (await cache.server.report()).is_lost
 
     async def test_server_that_is_not_redis_is_reported(self, tmp_path: object) -> None:
         async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
