@@ -66,6 +66,7 @@ class Town:
         self.clock = clock or ManualClock()
         self._seed = seed
         self.store = FailingStore(self.clock)
+        self.scans: StoreScans | None = None
         self.cache = FailingCache(self.clock, random.Random(0), BODY_BUDGET_BYTES)
         self.caches: dict[str, FailingCache] = {}
         self.shared = MemoryCluster(self.clock)
@@ -140,7 +141,8 @@ class Town:
             router=router,
         )
         link = self.links[name] = RoutedCache(router) if self.servers and router else CacheLink(cache)
-        return {"cache": cache, "link": link, "cluster": cluster, "scans": StoreScans(deep_scan=self.store.scan)}
+        scans = self.scans or StoreScans(deep_scan=self.store.scan)
+        return {"cache": cache, "link": link, "cluster": cluster, "scans": scans}
 
     async def beat(self, *names: str) -> None:
         """Sends one heartbeat from each of these nodes, or from all."""

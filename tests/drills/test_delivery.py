@@ -288,7 +288,7 @@ async def test_two_nodes_go_on_delivering_when_every_redis_is_killed(seed):
             outcome = await drain(load)
         check_safety(cluster.apis, outcome)
 
-    check_steps(load, span, SHARE_MIN * NO_REDIS_RATE)
+    check_steps(load, span, NO_REDIS_RATE / 2)
     assert outcome.duplicates <= DUPLICATE_SHARE_MAX * outcome.acknowledged, outcome
     for troubles in reports:
         (text,) = (one for one in troubles if "Redis" in one)

@@ -18,6 +18,7 @@ from cqs.service.delete import delete_batch
 from cqs.service.receive import ReceiveRequest, receive
 from cqs.store.cassandra import CassandraStore
 from cqs.store.cassandra.driver.session import Session
+from cqs.store.scans import StoreScans
 from tests.cluster import PLACE, Town
 from tests.contract.cassandra.home import OnCassandra
 from tests.engine import PATIENCE_S, WAIT_MS
@@ -75,6 +76,8 @@ class TestFallbackCost(OnCassandra):
         town = Town(clock=clock, seed=random.getrandbits(62))
         for name in "ab":
             town.store = CassandraStore(home.options, clock)
+            leases = town.store.lease_rows
+            town.scans = StoreScans(town.store.deep_scan, find_leases=leases.find, recheck_leases=leases.recheck)
             await town.node(name)
         beating = asyncio.create_task(keep_beating())
         yield town
