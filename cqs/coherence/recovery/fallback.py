@@ -53,8 +53,7 @@ again.
 
 from __future__ import annotations
 
-import math
-from collections.abc import Callable, Container, Sequence
+from collections.abc import Callable, Container, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -121,14 +120,18 @@ class Fallback(Mechanism):
                 page = await self._fill_page(queue, count_max + (k or 1) - 1, may_give_up)
                 if page is None:
                     return None
-                is_stale, picked = bool(page.free), self.pages.pick(queue, page, count_max, k)
-                with self.leases.writing(shard):
-                    kept = await self._take_picked(queue, request, page, picked, k is not None) if picked else []
-                if len(kept) < len(picked):
-                    self.hints.record_collision(shard, others, self.clock.now_ms())
-                if kept or not is_stale:
-                    return kept
-                page.free = []
+                if k is not None:
+                    page.foreign_rows.clear()
+                if not page.free:
+                    return []
+                if picked := self.pages.pick(queue, page, count_max, k):
+                    with self.leases.writing(shard):
+                        kept, is_stale = await self._take_picked(queue, request, page, picked, k is not None)
+                    if len(kept) < len(picked):
+                        self.hints.record_collision(shard, others, self.clock.now_ms())
+                    if not is_stale:
+                        return kept
+                    self.pages.rewind(page)
         return []
 
     async def _fill_page(self, queue: Queue, wanted: int, may_give_up: bool) -> Page | None:
@@ -146,40 +149,45 @@ class Fallback(Mechanism):
 
     async def _take_picked(
         self, queue: Queue, request: TakeRequest, page: Page, picked: Sequence[Stored], has_hint: bool
-    ) -> Held:
-        """Returns those of the picked messages that this node has leased and may deliver. Nothing may be awaited
-        between picking them and this call."""
+    ) -> tuple[Held, bool]:
+        """Returns those of the picked messages that this node has leased and may deliver, and whether all were taken,
+        deleted or damaged. Nothing may be awaited between picking them and this call."""
         shard, began_s, began_ms = shard_of(queue), self.clock.monotonic_s(), self.clock.now_ms()
         epoch, is_lost = self.epochs.observe(shard), shard in self.marks or self.faults.has_seen(queue)
-        foreign = set[int]() if has_hint else {one.address for one in picked if page.is_foreign(one.address)}
+        addresses = [one.address for one in picked]
+        foreign = set(filter(page.is_foreign, addresses))
         hold = partial(self._hold, shard, request, foreign)
         chosen, leased = list(map(hold, picked)), Held()
-        if request.visibility_ms:
-            self.pages.remove(page, [one.address for one in picked])
+        hidden = addresses if request.visibility_ms else []
+        self.pages.remove(page, hidden)
         try:
-            leased = await self._filter_free(queue, page, picked, chosen, hold)
+            found = await (self.scans.find_leases or self.store.leases)(queue, addresses)
+            leased = self._filter_free(queue, request, page, zip(picked, chosen, found, strict=True), hold)
             if leased:
                 await self.store.lease(queue, to_leases(leased))
             if not request.visibility_ms:
-                return await self._add_contents(queue, leased)
+                whole = await self._add_contents(queue, leased)
+                return whole, not whole
             if leased and self._may_be_outbid(is_owner=not (has_hint or foreign)):
                 await self._wait_for_rivals(began_s, is_yielding=bool(foreign) and began_s < page.contested_s)
-            won = await self._filter_won(queue, leased)
+            won = await self._filter_won(queue, leased, is_prompt=True)
             if len(won) < len(leased):
                 self.pages.record_rival(page, [one.address for one in _subtract(leased, won)])
-            kept = await self._enter_in_cache(queue, await self._add_contents(queue, won), epoch)
-            kept = self._filter_timely(queue, kept)
-            await self.leases.withdraw(queue, _subtract(leased, kept), _subtract(chosen, leased))
+            whole = await self._add_contents(queue, won)
+            kept = self._filter_timely(queue, await self._enter_in_cache(queue, whole, epoch))
+            written = {one.ticket for one in leased}
+            unwritten = [one for one in chosen if one.ticket not in written]
+            await self.leases.withdraw(queue, _subtract(leased, kept), unwritten)
         except BaseException:
-            self.leases.discard(shard, [one.address for one in chosen])
+            self.leases.discard(shard, hidden)
             if request.visibility_ms:
                 self.store.lease_soon(queue, [to_released_lease(received) for received in leased])
-            page.restart_s = page.restarted_s = -math.inf
+            page.expire()
             raise
         finally:
             if leased:
                 self.faults.note_uncached(queue, began_ms, min(one.sent_ms for one in leased), is_lost)
-        return kept
+        return kept, not whole
 
     async def hide(
         self, queue: Queue, ticket: Ticket, until_ms: int, amend: Callable[[Lease], Lease] | None = None
@@ -236,19 +244,27 @@ class Fallback(Mechanism):
             self.leases.add(shard, *to_leases([received]))
         return received
 
-    async def _filter_free(
-        self, queue: Queue, page: Page, picked: Sequence[Stored], held: Held, hold: Callable[[Stored], Received]
+    def _filter_free(
+        self,
+        queue: Queue,
+        request: TakeRequest,
+        page: Page,
+        found: Iterable[tuple[Stored, Received, Lease | None]],
+        hold: Callable[[Stored], Received],
     ) -> Held:
-        """Returns the messages that nobody has leased since the page was read, or whose lease is over again."""
-        find = self.scans.find_leases or self.store.leases
-        free, taken = Held(), list[int]()
-        for one, planned, lease in zip(picked, held, await find(queue, [one.address for one in held]), strict=True):
+        """Returns the messages that nobody has leased since the page was read, or whose lease is over again. Each
+        comes with its planned and its stored lease. A take that hides nothing also gives way to this node's others."""
+        shard, free, taken = shard_of(queue), Held(), list[int]()
+        held_here = {} if request.visibility_ms else self.leases.get_active(shard, self.clock.now_ms())
+        for one, planned, lease in found:
+            if one.address in held_here:
+                continue
             if not self.pages.is_lease_over(queue, lease):
                 taken.append(one.address)
             else:
                 free.append(planned if lease in (None, one.lease) else hold(replace(one, lease=lease)))
         if taken:
-            self.leases.discard(shard_of(queue), taken)
+            self.leases.discard(shard, taken)
             self.pages.record_rival(page, taken)
         return free
 
@@ -272,12 +288,12 @@ class Fallback(Mechanism):
         if (took_s := self.clock.monotonic_s() - began_s) > 0:
             await self.clock.sleep(min(2 * took_s, RIVALS_S_MAX) + is_yielding * RIVALS_S_MAX)
 
-    async def _filter_won(self, queue: Queue, held: Held) -> Held:
+    async def _filter_won(self, queue: Queue, held: Held, *, is_prompt: bool = False) -> Held:
         """Returns the messages whose stored lease is ours. One without a lease was received by another node and
-        deleted."""
+        deleted. `is_prompt` says that the leases were read and written a moment ago, which allows a cheaper check."""
         if not held or not self.cluster.membership.others:
             return held
-        if self.scans.recheck_leases is None:
+        if self.scans.recheck_leases is None or not is_prompt:
             leases = await self.store.leases(queue, [one.address for one in held])
         else:
             leases = await self.scans.recheck_leases(queue, to_leases(held))

@@ -76,6 +76,10 @@ class Page:
     def is_foreign(self, address: int) -> bool:
         return ids.row_of(address) in self.foreign_rows
 
+    def expire(self) -> None:
+        """Makes the next read begin anew, which finds the messages that were taken off the page and not leased."""
+        self.restart_s = self.restarted_s = -math.inf
+
 
 @dataclass(eq=False)
 class Pages(Mechanism):
@@ -118,6 +122,10 @@ class Pages(Mechanism):
         """Takes messages off the page that this node is about to hide."""
         gone = set(addresses)
         page.free = [one for one in page.free if one.address not in gone]
+
+    def rewind(self, page: Page) -> None:
+        """Empties a page that has proved stale. The next read goes over its messages again."""
+        page.next, page.free = min([page.next, *map(_ADDRESS, page.free)]), []
 
     def record_rival(self, page: Page, addresses: Sequence[int]) -> None:
         """Records that other nodes have taken these messages. They will go on in their own rows, so this node leaves
