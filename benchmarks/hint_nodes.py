@@ -8,10 +8,10 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Sequence
-from itertools import islice
+from collections.abc import AsyncIterator, Sequence
 
 from benchmarks.simulated import LoopClock
+from cqs import ids
 from cqs.cache.interface import Entry, Residency, Taken, TakeRequest
 from cqs.cache.long_poll import Waiters
 from cqs.cache.memory.cache import MemoryCache
@@ -44,19 +44,15 @@ class FarStore(MemoryStore):
     async def _way(self) -> None:
         await asyncio.sleep(self._rng.uniform(*WAY_MS) / 1_000)
 
-    async def occupied(self, queue: Queue, rows: Sequence[int]) -> list[int]:
+    async def scan(
+        self, queue: Queue, start: int = 0, end: int = ids.END, *, has_leases: bool = True
+    ) -> AsyncIterator[list[Stored]]:
         await self._way()
-        found = await super().occupied(queue, rows)
+        async for page in super().scan(queue, start, end, has_leases=has_leases):
+            await self._way()
+            yield page
+            await self._way()
         await self._way()
-        return found
-
-    async def head(self, queue: Queue, row: int, limit: int, start: int = 0) -> list[Stored]:
-        """Like the memory store's `head`, but without sorting: the messages were appended in order."""
-        await self._way()
-        held = self._messages.get(queue.storage_id, {}).values()
-        found = list(islice((Stored.from_message(one) for one in held if one.address >= start), limit))
-        await self._way()
-        return found
 
     async def leases(self, queue: Queue, addresses: Sequence[int]) -> list[Lease | None]:
         await self._way()

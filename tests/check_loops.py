@@ -27,7 +27,6 @@ EXEMPT = {
     "cqs/coherence/paths/pools.py:append",
     "cqs/coherence/paths/pools.py:reserve_keys",
     "cqs/coherence/paths/transfer.py:remove_moved",
-    "cqs/coherence/recovery/row_heads.py:list_occupied",
     "cqs/service/counts.py:count",
     "cqs/service/receive.py:_wait",
     "cqs/store/cassandra/dedup/batcher.py:_run",

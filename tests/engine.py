@@ -11,9 +11,11 @@ bench.store.fail("append", StoreUnavailable("disk full"))  the next append raise
 from __future__ import annotations
 
 import asyncio
+import inspect
 import random
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from dataclasses import dataclass
+from typing import Any
 from unittest import mock
 
 from cqs.audit.intent import IntentLog
@@ -77,7 +79,17 @@ class Failing:
         setattr(self, name, failing)
 
 
-def _slowly(call: Callable[..., Awaitable[object]]) -> Callable[..., Awaitable[object]]:
+def _slowly(call: Callable[..., Any]) -> Callable[..., object]:
+    if inspect.isasyncgenfunction(call):
+
+        async def scan_slowly(*args: object, **named: object) -> AsyncIterator[object]:
+            await asyncio.sleep(0)
+            async for page in call(*args, **named):
+                await asyncio.sleep(0)
+                yield page
+
+        return scan_slowly
+
     async def slow(*args: object, **named: object) -> object:
         await asyncio.sleep(0)
         result = await call(*args, **named)
@@ -240,6 +252,20 @@ async def first_of(*polls: asyncio.Task[list[Delivery]]) -> list[asyncio.Task[li
     done, left = await asyncio.wait(polls, timeout=PATIENCE_S, return_when=asyncio.FIRST_COMPLETED)
     assert done
     return [poll for poll in polls if poll in left]
+
+
+def before_scans(store, step):
+    """Awaits `step()` at the beginning of each scan. Returns a list that gets the size of each scanned page."""
+    scan, sizes = store.scan, []
+
+    async def scanning(*arguments, **options):
+        await step()
+        async for page in scan(*arguments, **options):
+            sizes.append(len(page))
+            yield page
+
+    store.scan = scanning
+    return sizes
 
 
 async def no_pause(_):

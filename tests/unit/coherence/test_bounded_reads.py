@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from unittest.mock import AsyncMock
+
+from cqs.coherence.recovery.pages import OVERLAP_MS
 from cqs.message import Message
 from cqs.queue import Redrive
 from cqs.service import revisibility
 from cqs.store.interface import READ_AT_ONCE
-from tests.engine import make_bench
+from tests.engine import before_scans, make_bench
 
 
 def record_sizes(store, name):
@@ -53,12 +56,13 @@ async def test_the_fallback_delivers_the_ready_jobs_behind_47_000_scheduled_ones
     now_ms, hour_ms = bench.clock.now_ms(), 3_600_000
     later = [Message(address, "later", now_ms, now_ms + hour_ms) for address in bench.engine.addresses.take(47_000)]
     await bench.store.append(queue, later)
+    bench.clock.advance_ms(2 * OVERLAP_MS)
     bench.cache.cut()
     await bench.send(queue, *["now"] * 20)
-    rows = record_sizes(bench.store, "head")
+    rows = before_scans(bench.store, AsyncMock())
 
     assert [await bench.bodies(queue) for _ in range(3)] == [["now"] * 10, ["now"] * 10, []]
-    assert sum(rows) < 48_000
+    assert 47_000 < sum(rows) < 48_000
     bench.clock.advance_ms(hour_ms)
     assert await bench.bodies(queue) == ["later"] * 10
 

@@ -6,9 +6,11 @@ import asyncio
 import random
 from collections import Counter
 from collections.abc import Sequence
+from unittest.mock import AsyncMock
 
 import pytest
 
+from cqs import ids
 from cqs.coherence.recovery import consistency_hint
 from cqs.coherence.recovery.consistency_hint import (
     AUTO,
@@ -21,17 +23,16 @@ from cqs.coherence.recovery.consistency_hint import (
     pick,
     widen,
 )
-from cqs.coherence.recovery.row_heads import Head, find_too_short, merge_heads
 from cqs.errors import InvalidParameterValue
+from cqs.message import Message
 from cqs.queue import Queue
 from cqs.service import queues, tags
 from cqs.service.engine import Tuning
 from cqs.service.receive import Delivery
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import Lease
-from cqs.testing.clock import ManualClock
 from tests.cluster import Town
-from tests.engine import Bench, FailingStore, make_bench
+from tests.engine import Bench, before_scans, make_bench
 
 NOW_MS = 1_000_000
 
@@ -107,31 +108,12 @@ def test_pick_is_in_order_without_repeats_and_within_what_is_there(k: int, prese
 BODIES = [f"{number:03}" for number in range(200)]
 
 
-class RowStore(FailingStore):
-    """Keeps messages in rows, like Cassandra, and records how far each row was read."""
-
-    limits: dict[int, list[int]]
-
-    rows = 10
-
-    async def occupied(self, queue: Queue, rows: Sequence[int]) -> list[int]:
-        return list(range(self.rows))
-
-    async def head(self, queue: Queue, row: int, limit: int, start: int = 0):
-        self.limits.setdefault(row, []).append(limit)
-        every = await super().head(queue, 0, 100_000)
-        return [one for at, one in enumerate(every) if self.row_of(at) == row and one.address >= start][:limit]
-
-    @staticmethod
-    def row_of(at: int) -> int:
-        """The oldest hundred messages are in one row, the others in all rows."""
-        return 3 if at < 100 else at % 10
-
-
-def in_rows() -> RowStore:
-    store = RowStore(ManualClock())
-    store.limits = {}
-    return store
+async def in_rows(bench: Bench, queue: Queue) -> None:
+    """Stores BODIES. The oldest hundred are in one row, the others in all rows."""
+    now_ms = bench.clock.now_ms()
+    for at, body in enumerate(BODIES):
+        address = bench.engine.addresses.next() | (3 if at < 100 else at % 10) << ids.INCARNATION_BITS
+        await bench.store.append(queue, [Message(address, body, now_ms, now_ms)])
 
 
 async def hinted(bench: Bench, value: str, *known_to: Bench) -> Queue:
@@ -158,27 +140,29 @@ def bodies(*answers: list[Delivery]) -> list[str]:
 
 
 async def test_one_is_strictly_the_oldest_over_all_rows() -> None:
-    store = in_rows()
-    bench = await make_bench(store=store)
-    queue = await hinted(bench, "1")
-    await bench.send(queue, *BODIES)
+    bench = await make_bench()
+    queue = await bench.activate(await hinted(bench, "1"))
+    await in_rows(bench, queue)
     bench.cache.cut()
+    scanned = before_scans(bench.store, AsyncMock())
 
     received = [bodies(await bench.receive(queue, 7)) for _ in range(25)]
 
     assert [body for answer in received for body in answer] == BODIES[:175]
+    assert scanned == [len(BODIES)]
 
 
-async def test_only_the_row_that_holds_the_oldest_is_read_further() -> None:
-    store = in_rows()
-    bench = await make_bench(store=store)
-    queue = await hinted(bench, "1")
-    await bench.send(queue, *BODIES)
+async def test_one_is_strictly_the_oldest_after_a_collision_in_any_row() -> None:
+    town = Town()
+    a, b = await nodes(town, 2)
+    queue = await a.activate(await hinted(a, "1", b))
+    await in_rows(a, queue)
+    await town.lose_cache(queue)
 
-    found = await bench.engine.coherence.fallback.row_heads.read_oldest(queue, range(10), 90)
+    received = [await node.receive(queue, count) for _ in range(20) for node, count in ((a, 7), (b, 2))]
 
-    assert [message.body for message in await store.read(queue, [one.address for one in found[:90]])] == BODIES[:90]
-    assert {row for row, limits in store.limits.items() if len(limits) > 1} == {3}
+    assert all(received)
+    assert bodies(*received) == BODIES[: len(bodies(*received))]
 
 
 async def test_a_take_is_one_of_the_k_oldest() -> None:
@@ -222,7 +206,7 @@ async def test_receives_of_one_node_do_not_leave_each_other_empty() -> None:
     queue = await hinted(bench, "1")
     await bench.send(queue, *BODIES)
     await town.lose_cache(queue)
-    town.store.slow("occupied", "head", "leases", "read", "lease")
+    town.store.slow("scan", "leases", "read", "lease")
 
     answers = await asyncio.gather(*[bench.receive(queue, 1) for _ in range(64)])
 
@@ -309,10 +293,3 @@ async def test_queue_tagged_in_strict_mode_keeps_its_other_tags_changeable() -> 
     bench.cache.cut()
 
     assert bodies(await bench.receive(bench.engine.registry.find(queue.key))) == ["one"]
-
-
-def test_row_read_as_far_as_rows_are_read_stops_no_other() -> None:
-    stuck = Head(row=1, limit=1_000, free=[], end=None)
-
-    assert merge_heads([stuck]) == []
-    assert find_too_short([stuck], 10) == []

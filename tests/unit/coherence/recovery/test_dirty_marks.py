@@ -237,15 +237,15 @@ async def test_a_lease_from_the_store_that_was_ended_is_not_believed_any_more() 
     assert await a.bodies(queue) == ["one"]
 
 
-async def test_nodes_that_serve_from_the_store_begin_with_rows_of_their_own() -> None:
+async def test_nodes_that_serve_from_the_store_have_rows_of_their_own() -> None:
     town, a, b, queue = await two_nodes()
     await town.beat()
     rows = list(range(100))
 
-    mine, yours = (bench.engine.coherence.fallback.sort_own_rows_first(queue, rows) for bench in (a, b))
+    mine, yours = (bench.engine.coherence.fallback.pages.find_foreign_rows(queue, rows) for bench in (a, b))
 
-    assert sorted(mine) == sorted(yours) == rows
-    assert not set(mine[:30]) & set(yours[:30])
+    assert sorted([*mine, *yours]) == rows
+    assert min(len(mine), len(yours)) >= 30
 
 
 async def test_a_node_that_was_taken_for_dead_makes_its_mark_anew(monkeypatch: pytest.MonkeyPatch) -> None:

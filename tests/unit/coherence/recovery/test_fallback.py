@@ -276,7 +276,7 @@ async def half_filled() -> tuple[Bench, Queue, int]:
 async def test_two_receives_at_the_same_moment_get_different_messages() -> None:
     bench = await make_bench()
     queue = await bench.create("orders")
-    bench.store.slow("occupied", "head", "leases", "read", "lease")
+    bench.store.slow("scan", "leases", "read", "lease")
     bench.cache.cut()
     await bench.send(queue, *"abcdef")
 
@@ -376,7 +376,7 @@ async def test_two_nodes_share_a_queue_while_it_is_filled() -> None:
     await bench.cache.drop(shard_of(queue))
     await bench.cache.begin_fill(shard_of(queue), queue.settings.retention_ms)
     other = dataclasses.replace(bench.engine, rng=random.Random(2))
-    bench.store.slow("occupied", "head", "leases", "read", "lease")
+    bench.store.slow("scan", "leases", "read", "lease")
     request = ReceiveRequest(6, wait_ms=0)
 
     first, second = await asyncio.gather(

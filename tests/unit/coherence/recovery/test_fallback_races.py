@@ -42,7 +42,7 @@ async def test_each_message_is_delivered_once(prepare):
         town, a, b, queue = await two_nodes()
         await a.send(queue, *BODIES)
         await prepare(town, queue)
-        town.store.slow("head", "read", "leases", "lease")
+        town.store.slow("scan", "read", "leases", "lease")
 
         from_a, from_b = await asyncio.gather(receive_after(-lead, a, queue), receive_after(lead, b, queue))
 

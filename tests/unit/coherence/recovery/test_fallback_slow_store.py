@@ -6,11 +6,11 @@ from unittest import mock
 import pytest
 
 from cqs.cache.interface import Residency
-from cqs.coherence.recovery.fallback import CACHE_POLL_S, CHOOSE_S
+from cqs.coherence.recovery.fallback import CACHE_POLL_S
 from cqs.errors import CacheUnavailable, StoreUnavailable
 from cqs.sharding.shard import shard_of
 from tests.cluster import Town, two_nodes
-from tests.engine import PATIENCE_S, make_bench
+from tests.engine import PATIENCE_S, before_scans, make_bench
 from tests.waiting import yield_a_while, yield_until
 
 BODIES = ["one", "two", "three"]
@@ -24,21 +24,26 @@ async def receive_until(step):
     a.engine.coherence.filler.start = lambda queue: None
     call, has_begun, may_end = getattr(town.store, step), asyncio.Event(), asyncio.Event()
 
-    async def hang_once(*arguments):
+    async def hang_once():
         setattr(town.store, step, call)
         has_begun.set()
         await may_end.wait()
+
+    async def call_late(*arguments):
+        await hang_once()
         return await call(*arguments)
 
-    setattr(town.store, step, hang_once)
+    if step == "scan":
+        before_scans(town.store, hang_once)
+    else:
+        setattr(town.store, step, call_late)
     receiving = asyncio.create_task(a.receive(queue))
     await yield_until(has_begun.is_set)
     return a, b, queue, receiving, may_end
 
 
-@pytest.mark.parametrize("step", ["occupied", "head", "leases", "read"])
-async def test_a_read_that_never_ends_does_not_hold_up_what_the_cache_has(step):
-    _, b, queue, receiving, _ = await receive_until(step)
+async def test_a_scan_that_never_ends_does_not_hold_up_what_the_cache_has():
+    _, b, queue, receiving, _ = await receive_until("scan")
 
     await b.engine.coherence.filler.fill(queue)
 
@@ -46,8 +51,9 @@ async def test_a_read_that_never_ends_does_not_hold_up_what_the_cache_has(step):
     assert [(one.message.body, one.received.receive_count) for one in deliveries] == [(body, 1) for body in BODIES]
 
 
-async def test_a_receive_that_loses_its_messages_to_the_fill_takes_them_from_the_cache():
-    _, b, queue, receiving, may_end = await receive_until("lease")
+@pytest.mark.parametrize("step", ["leases", "lease"])
+async def test_a_receive_that_loses_its_messages_to_the_fill_takes_them_from_the_cache(step):
+    _, b, queue, receiving, may_end = await receive_until(step)
     await b.engine.coherence.filler.fill(queue)
 
     may_end.set()
@@ -55,8 +61,18 @@ async def test_a_receive_that_loses_its_messages_to_the_fill_takes_them_from_the
     assert [one.message.body for one in await receiving] == BODIES
 
 
+async def test_a_fill_during_the_read_of_contents_leaves_the_leased_messages_to_the_receive():
+    _, b, queue, receiving, may_end = await receive_until("read")
+    await b.engine.coherence.filler.fill(queue)
+    assert await b.bodies(queue) == []
+
+    may_end.set()
+
+    assert [(one.message.body, one.received.receive_count) for one in await receiving] == [(body, 1) for body in BODIES]
+
+
 async def test_a_receive_that_fails_before_it_has_leased_anything_releases_nobody_elses_lease():
-    a, b, queue, receiving, may_end = await receive_until("read")
+    a, b, queue, receiving, may_end = await receive_until("scan")
     a.store.fail("leases", StoreUnavailable("behind"))
 
     may_end.set()
@@ -79,7 +95,7 @@ async def test_a_receive_returns_to_a_cache_that_was_out_of_reach_once_it_is_rep
         has_begun.set()
         await asyncio.Event().wait()
 
-    bench.store.occupied = hang
+    before_scans(bench.store, hang)
     receiving = asyncio.create_task(bench.bodies(queue))
     await yield_until(has_begun.is_set)
     bench.cache.mend()
@@ -94,49 +110,30 @@ async def test_a_slow_store_serves_while_a_cache_that_looks_ready_refuses_every_
     await bench.send(queue, *BODIES)
     for call in ("take", "put"):
         bench.cache.fail(call, CacheUnavailable("refused"), times=1_000)
-    occupied = bench.store.occupied
-
-    async def slowly(*arguments):
-        await asyncio.sleep(2 * CACHE_POLL_S)
-        return await occupied(*arguments)
-
-    bench.store.occupied = slowly
+    before_scans(bench.store, lambda: asyncio.sleep(2 * CACHE_POLL_S))
 
     assert sorted(await bench.bodies(queue)) == sorted(BODIES)
 
 
-async def test_a_receive_from_a_slow_store_makes_do_with_the_rows_that_it_has_read():
+async def test_a_slow_scan_uses_up_none_of_the_visibility_timeout():
     bench = await make_bench()
     queue = await bench.create("orders")
     bench.cache.cut()
     await bench.send(queue, *BODIES)
-    stored = await bench.store.head(queue, 0, len(BODIES))
+    before_scans(bench.store, lambda: bench.clock.sleep(60))
 
-    async def list_rows(*_):
-        return list(range(len(stored)))
+    received = await bench.receive(queue, 10, 1_000)
 
-    async def read_row_slowly(queue, row, limit, start):
-        await bench.clock.sleep(CHOOSE_S)
-        return [stored[row]]
-
-    bench.store.occupied, bench.store.head = list_rows, read_row_slowly
-
-    assert sorted([await bench.bodies(queue) for _ in BODIES]) == [[body] for body in sorted(BODIES)]
+    assert [one.received.hidden_until_ms - bench.clock.now_ms() for one in received] == [1_000] * 3
 
 
-async def test_concurrent_receives_from_the_store_share_one_look_at_all_rows():
+async def test_concurrent_receives_from_the_store_share_one_scan():
     bench = await make_bench()
     queue = await bench.create("orders")
     bench.cache.cut()
     await bench.send(queue, *BODIES)
-    occupied, looks = bench.store.occupied, []
+    looks = before_scans(bench.store, lambda: asyncio.sleep(0))
 
-    async def count(*arguments):
-        looks.append(arguments)
-        await asyncio.sleep(0)
-        return await occupied(*arguments)
-
-    bench.store.occupied = count
     received = await asyncio.gather(
         *(bench.receive(queue, 1, visibility_ms) for visibility_ms in (1_000, 2_000, 3_000))
     )
@@ -146,8 +143,8 @@ async def test_concurrent_receives_from_the_store_share_one_look_at_all_rows():
 
 
 @pytest.mark.parametrize("visibility_ms", [None, 1_000], ids=["next take", "concurrent take"])
-async def test_a_receive_that_is_cancelled_leaves_the_shared_look_to_another(visibility_ms):
-    a, _, queue, first, _ = await receive_until("occupied")
+async def test_a_receive_that_is_cancelled_leaves_the_shared_scan_to_another(visibility_ms):
+    a, _, queue, first, _ = await receive_until("scan")
     second = asyncio.create_task(a.receive(queue, 10, visibility_ms))
     await yield_a_while()
     assert not second.done()
@@ -197,23 +194,19 @@ async def test_a_receive_shares_no_take_with_another_visibility_timeout():
     assert [one.received.hidden_until_ms - a.clock.now_ms() for (one,) in await later] == [1_000, 2_000]
 
 
-async def test_a_crowd_of_receives_makes_one_take_from_the_store_and_leaves_room_for_the_fill(monkeypatch):
+async def test_a_crowd_of_receives_makes_one_take_from_the_store_and_leaves_room_for_the_fill():
     town, a, b, queue = await two_nodes()
     await a.send(queue, "one")
     await town.cache.drop(shard_of(queue))
     a.engine.coherence.filler.start = lambda queue: None
-    heads = []
-
-    async def hang(*arguments):
-        heads.append(arguments)
-        await asyncio.Future()
-
-    monkeypatch.setattr(town.store, "head", hang)
+    scan, hang = town.store.scan, mock.AsyncMock(wraps=asyncio.Event().wait)
+    before_scans(town.store, hang)
     crowd = asyncio.gather(*(a.bodies(queue) for _ in range(30)))
-    await yield_until(lambda: heads)
+    await yield_until(lambda: hang.called)
     await yield_a_while()
-    assert len(heads) == 1
+    assert hang.call_count == 1
 
+    town.store.scan = scan
     await b.engine.coherence.filler.fill(queue)
 
     assert sorted(await asyncio.wait_for(crowd, PATIENCE_S)) == [[]] * 29 + [["one"]]

@@ -60,7 +60,7 @@ async def check_hidden_until(town, queue, until_ms, bodies):
 @contextmanager
 def counting_reads(store):
     with ExitStack() as stack:
-        names = ("leases", "filter_stored", "describe", "read", "head", "occupied")
+        names = ("leases", "filter_stored", "describe", "read", "scan")
         reads = [stack.enter_context(mock.patch.object(store, name, wraps=getattr(store, name))) for name in names]
         yield lambda: sum(one.call_count for one in reads)
 
