@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Coroutine
+from unittest import mock
 
 import pytest
 
@@ -121,7 +122,14 @@ async def test_a_cache_that_lost_all_queues_is_filled_a_few_at_a_time() -> None:
             yield page
         scanning -= 1
 
-    bench.store.scan = watched  # type: ignore[method-assign, assignment]
+    pages = bench.engine.coherence.fallback.pages
+    fill_page = pages.fill
+
+    async def fill_page_unwatched(*arguments):
+        with mock.patch.object(bench.store, "scan", scan):
+            return await fill_page(*arguments)
+
+    bench.store.scan, pages.fill = watched, fill_page_unwatched  # type: ignore[method-assign, assignment]
     for queue in queues:
         await bench.receive(queue)
     await yield_until(lambda: not bench.engine.background.is_busy)
