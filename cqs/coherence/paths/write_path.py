@@ -239,11 +239,18 @@ class WritePath(Mechanism):
         else:
             self.intents.doubt(opened)
 
+    def _has_leased(self, queue: Queue, addresses: Sequence[int]) -> bool:
+        """Returns whether this node has delivered all these messages from the store, and so knows their generation."""
+        if not self.marks.own:
+            return False
+        leased = self.marks.fallback_leases.get_active(shard_of(queue), self.clock.now_ms())
+        return all(address in leased for address in addresses)
+
     async def _finish_delete(self, queue: Queue, addresses: Sequence[int], begun_ms: int) -> Queue:
-        current = queue
+        current, is_known = queue, self._has_leased(queue, addresses)
         try:
             removed = await self.updates.remove(queue, addresses)
-            if removed != len(addresses):
+            if removed != len(addresses) and not is_known:
                 with after_a_write(
                     "The delete was stored, but the queue could not be checked for a purge at the same time. "
                     "It is safe to delete again."

@@ -86,11 +86,6 @@ class Hints:
             if len(self._takes) > SHARDS_MAX:
                 self._forget_idle()
 
-    def count_wanted(self, shard: Shard) -> int:
-        """Returns how many messages the takes in progress want together."""
-        takes = self._takes.get(shard)
-        return 0 if takes is None else takes.wanted
-
     def choose_k(self, shard: Shard, hint: int, others: int, now_ms: int) -> int:
         """Returns K for a take that has just been registered. `hint` is the tag's value, `others` the number of other
         serving nodes; each is assumed to be as busy as this one."""
