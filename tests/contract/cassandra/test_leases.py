@@ -9,13 +9,13 @@ import pytest
 from cqs.queue import Queue
 from cqs.store.cassandra import CassandraStore
 from cqs.store.cassandra.lease_cache import GRACE_MS
-from cqs.store.cassandra.leases import LEASE_KEPT_MS, MINUTE_MS, PRUNE_EVERY
-from cqs.store.cassandra.statements import READ_SAMPLES
+from cqs.store.cassandra.leases import LEASE_KEPT_MS, MINUTE_MS, PRUNE_EVERY, RIVAL_MS
+from cqs.store.cassandra.statements import CLUSTERING_KEYS_MAX, PARTITION_KEYS_MAX, READ_SAMPLES
 from cqs.store.cassandra.tombstones import PER_SAMPLE, choose_sample
 from cqs.store.interface import Lease
 from cqs.testing.clock import ManualClock
 from tests.contract.cassandra.home import CassandraHome, OnCassandra, ask
-from tests.contract.store.home import Maker, lease_of, scanned, stored_of
+from tests.contract.store.home import Maker, addresses_of, lease_of, scanned, stored_of
 from tests.needs import needs
 
 pytestmark = [needs("java", "mvn"), pytest.mark.slow]
@@ -123,6 +123,70 @@ class TestLivingLeases(OnCassandra):
         await store.delete(queue, [message.address])
 
         assert await store.leases(queue, [message.address]) == [None]
+
+
+class TestFind(OnCassandra):
+    async def test_many_leases_in_many_minutes_are_found_within_the_guardrails(
+        self, store, queue, make, clock, home, cassandra_ring
+    ):
+        *messages, free = make.messages(2 * CLUSTERING_KEYS_MAX + 2)
+        await store.append(queue, [*messages, free])
+        minutes, now_ms = 2 * PARTITION_KEYS_MAX + 1, clock.now_ms()
+        first = [lease_of(one, 1, now_ms + (1 + at % minutes) * MINUTE_MS) for at, one in enumerate(messages)]
+        second = [lease_of(one, 2, now_ms + (minutes - at % minutes) * MINUTE_MS) for at, one in enumerate(messages)]
+        ended = lease_of(messages[0], 3, 0)
+        await store.lease(queue, [*first, *second, ended])
+        other, count = await home.open(), len(cassandra_ring.read_warnings())
+
+        found = await other.lease_rows.find(queue, addresses_of([free, *messages]))
+
+        assert found == [None, ended, *second[1:]]
+        assert await other.lease_rows.recheck(queue, first[1:]) == second[1:]
+        assert cassandra_ring.read_warnings()[count:] == []
+
+
+class TestRecheck(OnCassandra):
+    async def test_a_node_finds_its_own_leases(self, store, queue, make, clock):
+        messages = make.messages(3)
+        await store.append(queue, messages)
+        leases = [lease_of(one, until_ms=clock.now_ms() + VISIBILITY_MS) for one in messages]
+        assert await store.lease_rows.find(queue, addresses_of(messages)) == [None] * 3
+
+        await store.lease(queue, leases[:2])
+
+        assert await store.lease_rows.recheck(queue, leases) == [*leases[:2], None]
+
+    @pytest.mark.parametrize("number", [4, 6], ids=["lower", "higher"])
+    @pytest.mark.parametrize(
+        ("later_ms", "is_known"),
+        [(0, False), (RIVAL_MS, False), (30 * MINUTE_MS, True)],
+        ids=["same minute", "next minute", "known minute"],
+    )
+    async def test_the_higher_of_two_rivals_wins(self, store, queue, make, clock, home, later_ms, is_known, number):
+        earlier, message = messages = make.messages(2)
+        await store.append(queue, messages)
+        other, until_ms = await home.open(), (clock.now_ms() // MINUTE_MS + 2) * MINUTE_MS - 1
+        ours, theirs = lease_of(message, 5, until_ms), lease_of(message, number, until_ms + later_ms)
+        if is_known:
+            await other.lease(queue, [lease_of(earlier, until_ms=theirs.hidden_until_ms)])
+        assert await store.lease_rows.find(queue, [message.address]) == [None]
+
+        await other.lease(queue, [theirs])
+        await store.lease(queue, [ours])
+
+        assert await store.lease_rows.recheck(queue, [ours]) == [theirs if number > 5 else ours]
+
+    async def test_the_lease_of_a_rival_outlives_its_message(self, store, queue, make, clock, home):
+        await store.append(queue, [message := make.message()])
+        other, until_ms = await home.open(), clock.now_ms() + VISIBILITY_MS
+        ours, theirs = lease_of(message, 5, until_ms), lease_of(message, 6, until_ms)
+        await store.lease(queue, [ours])
+        await other.lease(queue, [theirs])
+
+        await other.delete(queue, [message.address])
+
+        assert await store.lease_rows.recheck(queue, [ours]) == [theirs]
+        assert await store.lease_rows.find(queue, [message.address]) == [theirs]
 
 
 class TestReceiveCounts(OnCassandra):
