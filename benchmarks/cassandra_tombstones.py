@@ -1,8 +1,8 @@
 """The cost of tombstones for reads of rows: `python -m benchmarks.cassandra_tombstones [--messages N] [--rows N]`.
 
 Starts a real Cassandra node, sends and deletes N messages of one queue through the store, and measures the reads that a
-lost cache causes: the first messages of a row (the fallback of a receive), one look at all rows, and the first access
-to a queue (a scan of its 100 rows). Measures them before and after, with and without the store's low-water marks.
+lost cache causes: the first messages of a row, and the first access to a queue (a scan of its 100 rows). Measures them
+before and after, with and without the store's low-water marks.
 """
 
 from __future__ import annotations
@@ -119,10 +119,8 @@ async def reads(node: Callable[[], Awaitable[CassandraStore]], queue: Queue, whe
 
     touch = Figure(f"{when}: first touch of all rows", [await timed(scan)])
     store = await node()
-    looks = Figure(f"{when}: one look at all rows", [await timed(lambda: store.occupied(queue, range(store.rows)))])
-    store = await node()
     times = [await timed(lambda row=row: store.head(queue, row, 10)) for row in range(store.rows)]  # type: ignore[misc]
-    return [touch, looks, Figure(f"{when}: head of a row", times)]
+    return [touch, Figure(f"{when}: head of a row", times)]
 
 
 async def run(ring: Ring, count: int, rows: int) -> None:

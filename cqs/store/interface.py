@@ -145,9 +145,6 @@ class MessageStore(Protocol):
         """Returns the oldest messages of one row, 0 ≤ row < rows, from the address `start` on, without contents and
         leases."""
 
-    async def occupied(self, queue: Queue, rows: Sequence[int]) -> list[int]:
-        """Returns the given rows that may hold messages, after one look at all of them. It may include empty rows."""
-
     def scan(
         self, queue: Queue, start: int = 0, end: int = ids.END, *, has_leases: bool = True
     ) -> AsyncIterator[list[Stored]]:

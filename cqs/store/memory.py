@@ -175,10 +175,6 @@ class MemoryStore:
         held = self._messages.get(queue.storage_id)
         return [held[address] for address in islice(held.irange(start, end - 1), limit)] if held else []
 
-    async def occupied(self, queue: Queue, rows: Sequence[int]) -> list[int]:
-        self._check_open()
-        return [0] if 0 in rows and self._messages.get(queue.storage_id) else []
-
     async def scan(
         self, queue: Queue, start: int = 0, end: int = ids.END, *, has_leases: bool = True
     ) -> AsyncIterator[list[Stored]]:

@@ -125,11 +125,6 @@ class Scanner:
             self._heads[key] = head
         return found[:limit]
 
-    async def list_occupied(self, queue: Queue, rows: Sequence[int]) -> list[int]:
-        """Returns those of the rows that may hold messages; in the worst case all."""
-        await self.marks.load(queue)
-        return sorted(await self._find_beginnings(queue, rows, 0)) if rows else []
-
     async def scan(self, queue: Queue, start: int, end: int) -> AsyncIterator[list[Stored]]:
         """Yields the messages of all rows in address order, in pages of at most SCAN_PAGE messages, none of them
         empty."""

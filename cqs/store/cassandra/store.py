@@ -208,10 +208,6 @@ class CassandraStore:
         self._check_open()
         return await self.scanner.read_head(queue, row, limit, start)
 
-    async def occupied(self, queue: Queue, rows: Sequence[int]) -> list[int]:
-        self._check_open()
-        return await self.scanner.list_occupied(queue, rows)
-
     def scan(
         self, queue: Queue, start: int = 0, end: int = ids.END, *, has_leases: bool = True
     ) -> AsyncIterator[list[Stored]]:

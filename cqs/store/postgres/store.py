@@ -370,9 +370,6 @@ class PostgresStore(PostgresCatalog):
     async def head(self, queue: Queue, row: int, limit: int, start: int = 0) -> list[Stored]:
         return [] if row else await self._read_page(queue, start, limit, has_leases=False)
 
-    async def occupied(self, queue: Queue, rows: Sequence[int]) -> list[int]:
-        return [0] if 0 in rows else []
-
     async def scan(
         self, queue: Queue, start: int = 0, end: int = ids.END, *, has_leases: bool = True
     ) -> AsyncIterator[list[Stored]]:

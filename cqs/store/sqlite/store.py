@@ -235,9 +235,6 @@ class SqliteStore:
     async def head(self, queue: Queue, row: int, limit: int, start: int = 0) -> list[Stored]:
         return [] if row else await self.executors.read(partial(scans.read_page, queue.storage_id, start, limit, False))
 
-    async def occupied(self, queue: Queue, rows: Sequence[int]) -> list[int]:
-        return [0] if 0 in rows else []
-
     async def scan(
         self, queue: Queue, start: int = 0, end: int = ids.END, *, has_leases: bool = True
     ) -> AsyncIterator[list[Stored]]:

@@ -216,7 +216,6 @@ class TestAge(OnCassandra):
         both, node = addresses_of([first, last]), await home.open()
 
         assert await find_oldest(node, (queue, first.address + 1)) == {queue.uid: last.address}
-        assert await node.occupied(queue, [0]) == [0]
         assert [one.address for one in await node.head(queue, 0, 10)] == both
         assert await held(node, queue) == both
         assert [one.address async for page in node.scan(queue, first.address + 1) for one in page] == [last.address]

@@ -63,10 +63,9 @@ class TestTombstones(OnCassandra):
         await store.append(queue, last)
         cold = await home.open()
 
-        assert await cold.occupied(queue, [0]) == [0]
+        assert await held(await home.open(), queue) == addresses_of([first, *last])
         assert await cold.head(queue, 0, 10) == described([first, *last])
         assert await held(cold, queue) == addresses_of([first, *last])
-        assert await cold.occupied(queue, range(100)) == [0]
 
     async def test_the_oldest_message_is_found_behind_too_many_tombstones(self, store, queue, make, clock) -> None:
         await fill_with_tombstones(store, queue, make, clock)
@@ -219,7 +218,6 @@ class TestLateArrivals(OnCassandra):
         for node in (store, cold):
             assert await node.head(queue, 0, 10) == described([late, young])
             assert await held(node, queue) == addresses_of([late, young])
-            assert await node.occupied(queue, [0, 1]) == [0]
 
     async def test_another_node_that_knows_the_mark_hears_of_it_within_a_second(
         self, store: CassandraStore, queue: Queue, make: Maker, clock: ManualClock, home: CassandraHome

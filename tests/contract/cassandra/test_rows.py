@@ -145,7 +145,6 @@ class TestBatches(OnCassandra):
 
         assert await store.read(queue, addresses_of(spread)) == spread[:50]
         assert sorted(await held(store, queue)) == addresses_of(spread[:50])
-        assert await store.occupied(queue, range(100)) == list(range(50))
         assert [await store.head(queue, row, 5) for row in (0, 49, 50)] == [
             described(spread[:1]),
             described(spread[49:50]),
