@@ -34,11 +34,12 @@ from tests.simulation.store import CONDITIONAL, READS, STORE, SimulatedStore, St
 
 STATEMENT_COST, CONDITIONAL_COST = 0.02, 4.0
 """In requests: each further statement of a batch, and the rounds of Paxos."""
-_SEARCHES = ("read", "filter_stored", "describe", "leases")
+_SEARCHES = ("read", "filter_stored", "describe", "leases", "find_leases")
 """The calls that read each row of their addresses."""
 _STATEMENTS = {
     **dict.fromkeys(_SEARCHES, cql.FIND_STORED),
-    "head": cql.SCAN_MESSAGES, "scan": cql.SCAN_MESSAGES, "occupied": cql.OCCUPIED_ROWS,
+    "recheck_leases": cql.FIND_LEASES,
+    "head": cql.SCAN_MESSAGES, "scan": cql.SCAN_MESSAGES, "list_rows": cql.OCCUPIED_ROWS,
     "filter_confirmed": cql.FIND_CONFIRMATIONS, "mark_active": cql.MARK_ACTIVE, "beat": cql.BEAT,
     "nodes": cql.READ_NODES, "dirty_marks": cql.READ_DIRTY, "mark_dirty": cql.MARK_DIRTY, "repaired": cql.CLEAN,
     "read_announcements": cql.READ_NEWS, "read_server_list": cql.READ_META, "now_ms": cql.PROBE,
@@ -203,9 +204,9 @@ class ScheduledLink(StoreLink):
         if statement in cql.SCHEDULED:
             queue = effect.args[0].storage_id
         if effect.name in _SEARCHES:
-            count = len(set(map(ids.row_of, effect.args[1]))) + 2 * (effect.name == "leases")
-        elif effect.name == "occupied":
-            rows = effect.args[1]
+            count = len(set(map(ids.row_of, effect.args[1]))) + 2 * effect.name.endswith("leases")
+        elif effect.name == "list_rows":
+            rows = range(self.replica.rows)
         read = partial(self.session.read, statement)
         await asyncio.gather(*[read((queue, rows)) for _ in range(count - 1)], read((queue, rows or (0,), effect)))
 

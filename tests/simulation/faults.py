@@ -23,7 +23,8 @@ if TYPE_CHECKING:
 CALLS = (
     ("append",), ("put",), ("delete", "remove"), ("take",), ("lease",), ("read", "filter_stored", "leases"),
     ("hide", "lookup", "fence"), ("begin_fill", "begin_top_up", "scan", "fill"), ("mark_dirty", "repaired"),
-    ("claim",), ("save",), ("announce", "take_home", "drop"), ("head", "state", "describe"),
+    ("claim",), ("save",), ("announce", "take_home", "drop"), ("state", "describe"),
+    ("find_leases", "recheck_leases"),
 )  # fmt: skip
 TRAP_S = 3.0
 """A trap that no node has sprung by then strikes any node."""

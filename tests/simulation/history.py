@@ -225,7 +225,7 @@ class History:
     def record_choices(self, steps: list[Step]) -> None:
         from_caches, looked = {(address, number) for address, number, _ in self.origins}, {}
         for step in steps:
-            if step.what == "store.leases":
+            if step.what in ("store.leases", "store.find_leases"):
                 looked |= {(step.who, address): step.ms for address in step.args[1]}
             for lease in step.args[0] if step.what == "store.lease" else ():
                 if (lease.address, lease.receive_number) not in from_caches and (step.who, lease.address) in looked:

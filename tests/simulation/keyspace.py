@@ -9,9 +9,10 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Sequence
 from functools import partial
 from itertools import count, permutations
+from operator import attrgetter
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -21,6 +22,7 @@ from cqs.clock import Clock
 from cqs.errors import StoreUnavailable
 from cqs.queue import Queue, QueueName
 from cqs.store.cassandra.dedup.in_doubt import PENDING_MS
+from cqs.store.cassandra.leases import MINUTE_MS
 from cqs.store.coordination import MemoryCluster, MemoryCoordination
 from cqs.store.dedup import SEQUENCE_MS_SHIFT
 from cqs.store.global_store import QueueChange
@@ -28,6 +30,8 @@ from cqs.store.interface import Claim, Lease, Stored, Wanted
 from cqs.store.memory import MemoryStore
 from cqs.store.tombstones import Tombstones
 from tests.simulation.network import Network, finish
+
+_ORDER = attrgetter("receive_number", "handed_us")
 
 
 class _ClaimRow(NamedTuple):
@@ -51,6 +55,8 @@ class Replica(MemoryStore):
         self.repaired: set[tuple] = set()
         self.on_lease: Callable[[str, Lease], None] = lambda *_: None
         self._stamps: dict[int, tuple[int, int]] = {}
+        self._by_minute: dict[int, dict[int, Lease]] = defaultdict(dict)
+        """Each message's newest lease of each minute of expiry. A delete leaves them."""
         self._claim_rows: dict[tuple[int, str, str], _ClaimRow] = {}
         self._sequences: dict[int, int] = defaultdict(int)
         self._confirmed: set[int] = set()
@@ -122,15 +128,33 @@ class Replica(MemoryStore):
             :limit
         ]
 
-    async def occupied(self, queue, rows):
-        return sorted({ids.row_of(address) for address in self._messages.get(queue.storage_id, {})} & set(rows))
+    async def list_rows(self, queue):
+        return sorted({ids.row_of(address) for address in self._messages.get(queue.storage_id, {})})
 
     async def lease(self, queue, leases) -> None:
         for one in leases:
             if (one.receive_number, one.handed_us) > self._stamps.get(one.address, (0, 0)):
                 self._stamps[one.address] = one.receive_number, one.handed_us
                 self._leases[one.address] = replace(one, handed_us=0)
+            if one.hidden_until_ms > self.clock.now_ms():
+                minutes, minute = self._by_minute[one.address], one.hidden_until_ms // MINUTE_MS
+                minutes[minute] = max(one, minutes.get(minute, one), key=_ORDER)
             self.on_lease(self.datacenter, one)
+
+    def list_minutes(self) -> set[int]:
+        """Those in which leases end, of all queues."""
+        return {minute for minutes in self._by_minute.values() for minute in minutes}
+
+    def find_leases(self, queue: Queue, addresses: Sequence[int]) -> list[Lease | None]:
+        """A deleted message keeps its unexpired lease."""
+        found = finish(self.leases(queue, addresses))
+        left = [self.find_in_minutes(address, self._by_minute[address]) for address in addresses]
+        unexpired = [one if one and one.hidden_until_ms > self.clock.now_ms() else None for one in left]
+        return [one or other for one, other in zip(found, unexpired, strict=True)]
+
+    def find_in_minutes(self, address: int, minutes: Container[int]) -> Lease | None:
+        found = [one for minute, one in self._by_minute[address].items() if minute in minutes]
+        return replace(max(found, key=_ORDER), handed_us=0) if found else None
 
     def copy_leases(self) -> dict[int, Lease]:
         return dict(self._leases)

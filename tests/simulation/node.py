@@ -203,7 +203,12 @@ class SimulatedNode:
             receipts=Receipts(await store.secret()),
             listener=JournalListener(world.history, world.journals),
             cluster=cluster,
-            scans=StoreScans(deep_scan=store.scan, filter_confirmed=store.filter_confirmed),
+            scans=StoreScans(
+                deep_scan=store.scan,
+                filter_confirmed=store.filter_confirmed,
+                find_leases=store.find_leases,
+                recheck_leases=store.recheck_leases,
+            ),
             tuning=Tuning(
                 is_purge_wait_on=False,
                 scaling=SCALING,

@@ -16,6 +16,7 @@ from cqs.clock import Clock
 from cqs.errors import OutcomeUnknown, StoreUnavailable, after_a_write
 from cqs.store.cassandra.dedup.window import APPEND_MS_MAX
 from cqs.store.cassandra.lease_buffers import LeaseBuffers
+from cqs.store.cassandra.leases import MINUTE_MS, RIVAL_MS
 from cqs.store.damage import Damage
 from cqs.store.interface import check_target
 from cqs.store.memory import SCAN_PAGE
@@ -27,10 +28,10 @@ PARTITIONS = ("dirty_marks", "read_announcements", "beat")
 """The calls whose partition a fault may cut a node off from."""
 TIMEOUT_S, TORN_S_MAX, POLL_S = 2.0, 8.0, 0.1
 READS = {
-    "read", "filter_stored", "head", "occupied", "scan", "leases", "filter_confirmed", "secret", "queues", "find",
+    "read", "filter_stored", "head", "list_rows", "scan", "leases", "filter_confirmed", "secret", "queues", "find",
     "dropped_ms", "move_tasks", "now_ms", "is_reached", "nodes", "home", "dirty_marks", "read_announcements",
     "highest_address", "read_server_list", "activity_marks", "home_everywhere", "describe", "list_changes",
-    "read_digest",
+    "read_digest", "find_leases", "recheck_leases",
 }  # fmt: skip
 CONDITIONAL = {"claim", "release", "create", "save", "drop", "lead", "resign", "take_home", "replace_server_list"}
 """These take effect before they fail, or never."""
@@ -96,6 +97,8 @@ class SimulatedStore:
         self._claimed: dict[int, tuple] = {}
         """The queue and time of each new claim whose message is not stored yet."""
         self._waiting = asyncio.Lock()
+        self._minutes: set[int] = set()
+        """Those that had leases at the last `find_leases`."""
 
     def poll_failure(self) -> bool:
         count, self._buffers.failures = self._buffers.failures, 0
@@ -195,11 +198,25 @@ class SimulatedStore:
         """Reads the leases first, and then row by row."""
         leases, found = {}, []
         await self._call("scan", (queue,), lambda: leases.update(self._replica.copy_leases()))
-        for row in await self.occupied(queue, range(self.rows)):
+        for row in await self.list_rows(queue):
             found += await self._call("scan", (queue, row), partial(self._replica.read_row, queue, row, leases))
         found = sorted((one for one in found if start <= one.address < end), key=lambda one: one.address)
         for first in range(0, len(found), SCAN_PAGE):
             yield found[first : first + SCAN_PAGE]
+
+    async def find_leases(self, queue, addresses):
+        def find():
+            self._minutes = self._replica.list_minutes()
+            return self._replica.find_leases(queue, addresses)
+
+        return await self._call("find_leases", (queue, addresses), find)
+
+    async def recheck_leases(self, queue, leases):
+        """Misses ended leases, and those of other minutes than the known ones and the leases' own."""
+        minutes = {minute for minute in self._minutes if minute >= self._clock.now_ms() // MINUTE_MS}
+        minutes |= {(one.hidden_until_ms + ms) // MINUTE_MS for one in leases for ms in (-RIVAL_MS, 0, RIVAL_MS)}
+        addresses, find = [one.address for one in leases], self._replica.find_in_minutes
+        return await self._call("recheck_leases", (queue, addresses), lambda: [find(one, minutes) for one in addresses])
 
     async def lease(self, queue, leases) -> None:
         self._buffers.overtake(queue.storage_id, leases)
