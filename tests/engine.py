@@ -113,7 +113,8 @@ class FailingCache(Failing, MemoryCache):
     CALLS = ("state", "begin_fill", "fill", "put", "take", "hide", "fence", "give_back", "remove", "reveal", "redelay",
               "peek", "browse", "lookup", "counts", "survey", "drop", "vesting", "next_vesting_ms", "configure",
               "vesting_wait_ms", "reserve_keys", "postpone", "list_backlogs", "scan_zones", "find_ready",
-              "begin_top_up", "filter_removed", "register_pop", "forget_takes", "adopt", "record_sends")  # fmt: skip
+              "begin_top_up", "filter_removed", "register_pop", "forget_takes", "adopt", "record_sends",
+              "find_bodiless", "add_contents")  # fmt: skip
 
     def cut(self) -> None:
         for name in self.CALLS:

@@ -361,6 +361,15 @@ class QueueCache(Protocol):
         The record of a `SentEntry` is added in any case (see `record_sends`). If a later attempt is known, the entry
         loses its content. Either all entries are of that type, or none."""
 
+    async def find_bodiless(self, shard: Shard, start: int, count: int) -> tuple[int, list[int]]:
+        """Looks at `count` positions from `start` on in a standard shard's order of delivery, and returns the epoch and
+        the addresses of the ready messages there that lack their content. Finds none in a FIFO shard or a pool, in a
+        shard that is not ready, and while no content would be kept. Changes nothing."""
+
+    async def add_contents(self, shard: Shard, epoch: int, messages: Sequence[Message]) -> int:
+        """Gives these contents to the ready messages that lack theirs, as far as `put` would keep them, and returns how
+        many it kept. Never adds a message. Does nothing on a shard with another epoch."""
+
     async def take(self, shard: Shard, request: TakeRequest) -> Taken:
         """Puts up to `count_max` ready messages in flight and returns them; counts and numbers each receive. With
         `visibility_ms` 0 the messages are counted and become ready again at once.

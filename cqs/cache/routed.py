@@ -30,6 +30,7 @@ from cqs.cache.server import CacheServer
 from cqs.cache.wakeups import ShardWaiters
 from cqs.errors import CacheUnavailable
 from cqs.invocation import Invocation
+from cqs.message import Message
 from cqs.pool import Pool, Selection
 from cqs.sharding.server_list import ServerState
 from cqs.sharding.shard import Shard
@@ -70,6 +71,14 @@ class RoutedCache:
     async def put(self, shard: Shard, entries: Sequence[Entry], epoch: int | None = None, window: int = 0) -> Residency:
         server, shard, _ = self._route(shard)
         return await server.cache.put(shard, entries, epoch, window)
+
+    async def find_bodiless(self, shard: Shard, start: int, count: int) -> tuple[int, list[int]]:
+        server, shard, _ = self._route(shard)
+        return await server.cache.find_bodiless(shard, start, count)
+
+    async def add_contents(self, shard: Shard, epoch: int, messages: Sequence[Message]) -> int:
+        server, shard, _ = self._route(shard)
+        return await server.cache.add_contents(shard, epoch, messages)
 
     async def take(self, shard: Shard, request: TakeRequest) -> Taken:
         server, shard, _ = self._route(shard)

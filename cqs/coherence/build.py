@@ -24,6 +24,7 @@ from cqs.coherence.late_receives import LateReceives
 from cqs.coherence.loading.epochs import Epochs
 from cqs.coherence.loading.fill import Filler
 from cqs.coherence.loading.loader import Loader
+from cqs.coherence.loading.read_ahead import ReadAhead
 from cqs.coherence.loading.top_up import TopUps
 from cqs.coherence.loading.windows import Windows
 from cqs.coherence.missing import MissingMessages
@@ -176,6 +177,7 @@ class Coherence:
             suspect,
             uncached,
             late,
+            ReadAhead(shared, epochs, repeats),
         )
         self.pop_path = PopPath(shared, intents, self.read_path, suspect, releases, updates)
         self.pools = Pools(shared, filler, fallback, leases, self.write_path, originals, idle)

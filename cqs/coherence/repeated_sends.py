@@ -134,6 +134,25 @@ class RepeatedSends(Mechanism):
         gone = await self.discard_unneeded(queue, read, self.clock.now_ms() - WINDOW_MS)
         return [one for one in taken if one.address not in gone] if gone else taken
 
+    async def filter_unrepeated(self, queue: Queue, read: Sequence[Message]) -> Sequence[Message]:
+        """Returns those of these stored messages that a receive need not check, so that the cache may hold their
+        contents: first attempts without a known repeat. Like a put, it records the recent ones as stored, so a repeat
+        that is yet to come withdraws its own copy. Never raises."""
+        if not self.is_on:
+            return read
+        since_ms = self.clock.now_ms() - WINDOW_MS
+        firsts = [one for one in read if one.invocation and one.invocation.attempt == 1]
+        recent = [one for one in firsts if one.sent_ms > since_ms and self.store.reads_confirm]
+        older = [one for one in firsts if one.sent_ms <= since_ms]
+        passed = [one for one in read if not one.invocation]
+        for message, copies in zip(recent, await self._exchange(queue, recent, Stage.STORED), strict=True):
+            if [one.address for one in copies] == [message.address]:
+                passed.append(message)
+        for message, copies in zip(older, await self._exchange(queue, older), strict=True):
+            if all(one.attempt == 1 for one in copies):
+                passed.append(message)
+        return passed
+
     async def discard_unneeded(self, queue: Queue, read: Sequence[Message], since_ms: int) -> Mapping[int, int]:
         """Discards those of these stored messages that were replaced or withdrawn, and returns their addresses. Those
         that were sent after `since_ms` are recorded, for a repeat that is yet to come. Never raises."""

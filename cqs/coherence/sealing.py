@@ -77,11 +77,10 @@ class Sealing:
         return _override(everywhere, GlobalStore, sealed, ("read",))
 
     def wrap_cache(self, cache: QueueCache) -> QueueCache:
-        """Returns the cache with encryption around it, for one outside this process. Contents enter it only by `put`,
-        and leave it only by `take`."""
-        return _override(
-            cache, QueueCache, _SealedCache(cache, self.keys), ("take", "put") if self.is_on else ("take",)
-        )
+        """Returns the cache with encryption around it, for one outside this process. Contents enter it only by `put`
+        and `add_contents`, and leave it only by `take`."""
+        writes = ("put", "add_contents") if self.is_on else ()
+        return _override(cache, QueueCache, _SealedCache(cache, self.keys), ("take", *writes))
 
 
 def build_message_check(master: Cipher, stored: Identities) -> Callable[[int, Message], bool]:
@@ -214,6 +213,10 @@ class _SealedCache:
     async def put(self, shard: Shard, entries: Sequence[Entry], epoch: int | None = None, window: int = 0) -> Residency:
         sealed = [replace(one, message=self._seal_small(shard, one.message)) for one in entries]
         return await self.cache.put(shard, sealed, epoch, window)
+
+    async def add_contents(self, shard: Shard, epoch: int, messages: Sequence[Message]) -> int:
+        sealed = [one for message in messages if (one := self._seal_small(shard, message)) is not None]
+        return await self.cache.add_contents(shard, epoch, sealed)
 
     def _seal_small(self, shard: Shard, message: Message | None) -> Message | None:
         """Encrypts a message for the cache, or returns None to leave its content out. Contents that are left out are

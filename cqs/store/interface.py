@@ -133,7 +133,8 @@ class MessageStore(Protocol):
 
     async def read(self, queue: Queue, addresses: Sequence[int]) -> list[Message]:
         """Returns the messages that exist, in the requested order; damaged ones (checksum) are left out, logged and
-        recorded in `damage`. Each may have 1 MiB, so callers ask for READ_AT_ONCE at most."""
+        recorded in `damage`. Each may have 1 MiB, so callers ask for READ_AT_ONCE at most, or for a few times as many
+        after those were small."""
 
     async def describe(self, queue: Queue, addresses: Sequence[int]) -> list[Stored]:
         """Returns the messages that exist, in the requested order, without contents and leases."""

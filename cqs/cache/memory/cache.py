@@ -46,6 +46,7 @@ from cqs.cache.overflow import Overflow
 from cqs.cache.sends import BUDGET_BYTES_MIN, KEY_BYTES, SentEntry
 from cqs.clock import Clock
 from cqs.invocation import Invocation
+from cqs.message import Message
 from cqs.pool import Pool, Selection
 from cqs.receipt import first_receive_number
 from cqs.sharding.shard import Shard
@@ -124,6 +125,16 @@ class MemoryCache:
         now_ms = self._clock.now_ms()
         held.put(entries, self._tombstones.among(shard, entries, now_ms), now_ms, window, self.capacity)
         return held.residency
+
+    async def find_bodiless(self, shard: Shard, start: int, count: int) -> tuple[int, list[int]]:
+        held = self._shards.get(shard)
+        if held is None or held.residency is not _READY:
+            return 0, []
+        return held.epoch, held.ledger.find_bodiless(start, count)
+
+    async def add_contents(self, shard: Shard, epoch: int, messages: Sequence[Message]) -> int:
+        held = self._shards.get(shard)
+        return held.ledger.add_contents(messages) if held is not None and held.epoch == epoch else 0
 
     async def take(self, shard: Shard, request: TakeRequest) -> Taken:
         held, now_ms = self._shards.get(shard), self._clock.now_ms()

@@ -27,6 +27,7 @@ from cqs.cache.memory.order import ReadyQueue
 from cqs.cache.memory.standard import StandardReadyQueue
 from cqs.cache.memory.vesting import NEVER_MS, VestingIndex
 from cqs.cache.sends import SentEntry
+from cqs.message import Message
 from cqs.sharding.shard import Shard
 
 _SLACK = 1_024
@@ -162,6 +163,26 @@ class Ledger:
                 self._make_ready(entry)
                 enqueue(entry, now_ms)
         self._charge(self._bodies.free_bytes - free_bytes)
+
+    def find_bodiless(self, start: int, count: int) -> list[int]:
+        """Returns the addresses for `QueueCache.find_bodiless`."""
+        has_room = self._bodies.free_bytes > self._bodies.reserve_bytes(self._body_bytes)
+        if not has_room or not isinstance(self.order, StandardReadyQueue):
+            return []
+        return [entry.address for entry in self.order.list_ready(start, count) if entry.message is None]
+
+    def add_contents(self, messages: Sequence[Message]) -> int:
+        """Gives ready entries the contents that they lack, while the budget lasts. Returns how many."""
+        kept, bodies = 0, self._bodies
+        reserve = bodies.reserve_bytes(self._body_bytes)
+        for message in messages:
+            entry = self.entries.get(message.address)
+            if entry is None or entry.state is not _READY or entry.message is not None:
+                continue
+            if bodies.free_bytes >= max(reserve, size := cost(message)):
+                entry.message, kept = message, kept + 1
+                self._charge(size)
+        return kept
 
     def lease(self, entry: Entry, until_ms: int, now_ms: int) -> Received:
         """Puts the message that `order.next` returned in flight, under the next receive number."""

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable, Sequence
+from itertools import islice
 
 from cqs.cache.interface import Entry, State
 from cqs.cache.memory.fairness import Tenants
@@ -116,6 +117,10 @@ class StandardReadyQueue:
 
     def noisy_groups(self, now_ms: int) -> int:
         return 0 if self._tenants is None else self._tenants.noisy_count(now_ms)
+
+    def list_ready(self, start: int, count: int) -> Iterable[Entry]:
+        """Returns the ready messages at `count` positions of the main queue."""
+        return _still_ready(islice(self._main, start, start + count))
 
     def count_grouped(self) -> int:
         return 0 if self._tenants is None else self._ready - self._tenants.ungrouped

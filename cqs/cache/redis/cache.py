@@ -54,6 +54,7 @@ from cqs.cache.redis.shard_scripts import ShardScripts
 from cqs.cache.sends import BUDGET_BYTES_MIN, CALL_BYTES, KEY_BYTES, SentEntry
 from cqs.errors import CacheUnavailable
 from cqs.invocation import Invocation
+from cqs.message import Message
 from cqs.pool import Pool, Selection
 from cqs.sharding.shard import Shard
 from cqs.util.coalescer import Coalescer
@@ -86,6 +87,7 @@ _VESTING, _NEXT_VESTING, _FIND_READY = map(load, ("vesting", "next_vesting", "fi
 _VESTING_WAIT, _CONFIGURE, _RESERVE, _POSTPONE = map(load, ("vesting_wait", "configure", "reserve", "postpone"))
 _BACKLOGS, _SCAN_ZONES, _BEGIN_TOP_UP, _REMOVED = map(load, ("backlogs", "scan_zones", "begin_top_up", "removed"))
 _REGISTER_POP, _RECORD_SENDS = map(load, ("register_pop", "record_sends"))
+_FIND_BODILESS, _ADD_CONTENTS = map(load, ("find_bodiless", "add_contents"))
 
 
 class RedisCache:
@@ -151,6 +153,20 @@ class RedisCache:
             residency = await self._free(_PUT, shard, len(page), fence, *limits, *words)
             self.server.add_entries(len(page))
         return codec.RESIDENCY[cast(bytes, residency)]
+
+    async def find_bodiless(self, shard: Shard, start: int, count: int) -> tuple[int, list[int]]:
+        if not self.server.has_room(CONTENT_BYTES_MAX):
+            return 0, []
+        epoch, *found = cast("list[bytes]", await self._run(_FIND_BODILESS, shard, start, count)) or [b"0"]
+        return int(epoch), list(map(codec.decode_address, found))
+
+    async def add_contents(self, shard: Shard, epoch: int, messages: Sequence[Message]) -> int:
+        kept = 0
+        for page in _pages(messages):
+            pairs = [(codec.encode_address(one.address), word) for one in page if (word := self._admit_content(one))]
+            if pairs:
+                kept += cast(int, await self._run(_ADD_CONTENTS, shard, epoch, *chain(*pairs)))
+        return kept
 
     async def take(self, shard: Shard, request: TakeRequest) -> Taken:
         """Puts ready messages in flight and returns them. Concurrent equal takes share a script, and the first is told
@@ -425,12 +441,13 @@ class RedisCache:
     def _entry_words(self, shard: Shard, entries: Iterable[Entry]) -> list[bytes]:
         words: list[bytes] = []
         for entry in entries:
-            message = entry.message
-            content = codec.encode_message(message) if message and len(message.body) < CONTENT_BYTES_MAX else b""
-            if content and (len(content) > CONTENT_BYTES_MAX or not self.server.has_room(len(content))):
-                content = b""
-            words += codec.encode_entry(entry, is_fifo=shard.is_fifo, content=content)
+            words += codec.encode_entry(entry, is_fifo=shard.is_fifo, content=self._admit_content(entry.message))
         return words
+
+    def _admit_content(self, message: Message | None) -> bytes:
+        """Encodes a content and counts it against the server's budget. Returns b"" for one that is not kept."""
+        content = codec.encode_message(message) if message and len(message.body) < CONTENT_BYTES_MAX else b""
+        return content if content and len(content) <= CONTENT_BYTES_MAX and self.server.has_room(len(content)) else b""
 
 
 def _pages(items: Sequence[T], size: int = ENTRIES_MAX) -> list[Sequence[T]]:

@@ -44,6 +44,7 @@ from cqs.cache.overflow import Overflow
 from cqs.cluster.homes import Homes
 from cqs.errors import CacheUnavailable, OutcomeUnknown, ServiceUnavailable, StoreUnavailable
 from cqs.invocation import Invocation
+from cqs.message import Message
 from cqs.pool import Pool, Selection
 from cqs.sharding.shard import Shard
 
@@ -91,6 +92,12 @@ class HomeCache:
             sent = [entry.address for entry in entries if entry.state is not State.IN_FLIGHT]
             self._homes.unannounced.setdefault(shard, []).extend(sent)
         return Residency.ABSENT
+
+    async def find_bodiless(self, shard: Shard, start: int, count: int) -> tuple[int, list[int]]:
+        return await self._cache.find_bodiless(shard, start, count) if await self._is_here(shard) else (0, [])
+
+    async def add_contents(self, shard: Shard, epoch: int, messages: Sequence[Message]) -> int:
+        return await self._cache.add_contents(shard, epoch, messages) if await self._is_here(shard) else 0
 
     async def take(self, shard: Shard, request: TakeRequest) -> Taken:
         if await self._is_here(shard):

@@ -18,7 +18,7 @@ Only the shard itself remembers what was removed from it. So a put is safe only 
 epoch, before the message was read from or written to the store. A node that knows no epoch, or is rejected for an old
 one, asks for the current one and reads the store again: once per fill, node and shard. The same happens to a node
 that was suspended in between for so long that the shard may have dropped its tombstones. A page of a fill needs no
-fence: it carries no content, and a receive reads that from the store.
+fence: it carries no content, and whoever needs that reads it from the store.
 """
 
 from __future__ import annotations

@@ -8,11 +8,11 @@ has got (the CQS paper's Q.STATE):
 A shard is filled at its first use, and unasked only if its queue is active (`cqs.coherence.activity`). Redis forgets a
 shard that has not been used for an hour, so the shard of an idle, empty queue is normally absent.
 
-A fill reads ids, times and leases, but no bodies: those are read when a message is received. Leases keep messages in
-flight hidden until their own time, with their receive counts. A deep queue is ready as soon as its first messages, its
-head, are loaded. Top-ups load the rest later (`cqs.coherence.loading.top_up`). A pool is loaded for as long as it fits,
-since its turns and keys need it all. After a pair's standby has taken over, a pool too is ready with its head, once its
-limits know all messages that are in flight.
+A fill reads ids, times and leases, but no bodies: those are read when a message is received, or shortly before
+(`cqs.coherence.loading.read_ahead`). Leases keep messages in flight hidden until their own time, with their receive
+counts. A deep queue is ready as soon as its first messages, its head, are loaded. Top-ups load the rest later
+(`cqs.coherence.loading.top_up`). A pool is loaded for as long as it fits, since its turns and keys need it all. After a
+pair's standby has taken over, a pool too is ready with its head, once its limits know all messages that are in flight.
 
 Where several data centres share the store, a fill makes its own data centre the queue's home, the one that serves it
 (`cqs.cluster.homes`). It misses messages that the other data centre acknowledged but had not replicated when it died.

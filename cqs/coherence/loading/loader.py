@@ -1,7 +1,8 @@
 """Copies messages from the store into a shard of the cache.
 
 The first load of a shard is its fill. If the shard is deep, the cache holds only a window of its first messages. The
-rest is its overflow, from which later loads, called top-ups, take more. A load reads no contents.
+rest is its overflow, from which later loads, called top-ups, take more. A load reads no contents; they follow once
+the shard has consumers (`cqs.coherence.loading.read_ahead`).
 
 scan ──► not expired, not in the cache ──► FIFO: confirmed, sorted ──► while there is room ──► cache.fill
                                                                              │

@@ -26,6 +26,7 @@ from cqs.coherence.expiry import Expiry
 from cqs.coherence.idle import IdleQueues
 from cqs.coherence.late_receives import LATE_S, LateReceives
 from cqs.coherence.loading.fill import Filler
+from cqs.coherence.loading.read_ahead import ReadAhead
 from cqs.coherence.loading.top_up import TopUps
 from cqs.coherence.recovery.dirty_marks import DirtyMarks
 from cqs.coherence.recovery.lost_leases import LostLeases
@@ -64,6 +65,7 @@ class ReadPath(Mechanism):
     suspect: SuspectCache
     without_cache: WithoutCache
     late: LateReceives
+    read_ahead: ReadAhead
 
     async def take(
         self, queue: Queue, request: TakeRequest, is_cache_only: bool = False, *, may_give_up: bool = True
@@ -157,6 +159,8 @@ class ReadPath(Mechanism):
         taken = leased = await self.suspect.drop_stale(queue, taken, attempt_id, began_s)
         if not taken:
             return taken
+        if self.read_ahead.due_in:
+            self.read_ahead.note_taken(queue, len(taken))
         is_complete = all([one.message for one in taken])
         is_contested = self.shared.is_leases_on and not queue.settings.is_fifo and shard_of(queue) in self.marks
         try:
@@ -204,6 +208,7 @@ class ReadPath(Mechanism):
         wanted = [one.address for one in taken if one.message is None]
         self.metrics.queues.meet(queue).bodies_from_store += len(wanted)
         found = {message.address: message for message in await self.store.read(queue, wanted)}
+        self.read_ahead.note_read(queue, found.values())
         taken = await self.repeats.filter_needed(queue, taken, list(found.values()))
         return [msgspec.structs.replace(one, message=one.message or found.get(one.address)) for one in taken]
 

@@ -17,6 +17,7 @@ from cqs.testing.clock import ManualClock
 from tests.contract.cache.attempts import AttemptRules
 from tests.contract.cache.bench import CacheBench
 from tests.contract.cache.browse import BrowseRules
+from tests.contract.cache.contents import ContentRules
 from tests.contract.cache.epochs import EpochRules
 from tests.contract.cache.fair import FairRules
 from tests.contract.cache.fifo import FifoRules
@@ -46,6 +47,7 @@ class CacheContract(
     FairRules,
     FillRules,
     EpochRules,
+    ContentRules,
     TimeRules,
     VestingRules,
     LookRules,

@@ -14,6 +14,7 @@ from cqs.sharding.shard import Shard
 from cqs.testing.clock import ManualClock
 from tests import needs
 from tests.contract.cache.bench import RETENTION_MS, CacheBench, of
+from tests.contract.cache.contents import contents
 from tests.contract.cache.pops import drop, register
 from tests.contract.redis.world import bench_on, cache_on
 from tests.redis_server import RedisProcess, server_at
@@ -277,3 +278,16 @@ async def test_pop_is_void_after_the_drop_of_an_older_version(bench: CacheBench,
     admin.delete(*[key for key in keys_of(admin) if not key.endswith(":pops")])
 
     assert await bench.remove(1) == 0
+
+
+@pytest.mark.parametrize("absent", [Shard(1)], indirect=True)
+async def test_no_content_is_added_while_tombstones_are_missing(bench: CacheBench, admin: redis.Redis) -> None:
+    cache, shard, messages = bench.cache, bench.shard, contents(1)
+    await bench.put(1)
+    epoch = (await cache.state(shard)).epoch
+    (state,) = [key for key in keys_of(admin) if key.endswith("state")]
+    admin.hset(state, "bare", str(bench.now_ms() + TOMBSTONE_MS))
+
+    assert (await cache.find_bodiless(shard, 0, 10), await cache.add_contents(shard, epoch, messages)) == ((0, []), 0)
+    await bench.advance(TOMBSTONE_MS)
+    assert await cache.add_contents(shard, epoch, messages) == 1

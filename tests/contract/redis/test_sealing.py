@@ -33,3 +33,18 @@ async def test_the_limit_counts_bytes_with_those_that_encryption_adds(redis_proc
         taken = await cache.take(bench.shard, TakeRequest(count_max=3, visibility_ms=1_000, retention_ms=60_000))
 
         assert [one.message for one in taken.received] == [entries[0].message, None, None]
+
+
+async def test_contents_that_are_added_later_reach_redis_encrypted(redis_process):
+    clock, keys = ManualClock(), KeyRing(MemoryIdentities(), Cipher([b"k" * 32]))
+    await keys.begin_encrypting(0)
+    async with cache_on(server_at(redis_process), clock=clock) as raw:
+        bench, cache = bench_on(raw, clock, Shard(7)), Sealing(keys, is_on=True).wrap_cache(raw)
+        await bench.open(bench.entry(1), bench.entry(2))
+        messages = [Message(number, "secret", 1) for number in (1, 2)]
+
+        assert await cache.add_contents(bench.shard, (await cache.state(bench.shard)).epoch, messages) == 2
+
+        held = (await bench.take_one()).message
+        assert held is not None and "secret" not in repr(held)
+        assert (await cache.take(bench.shard, bench.request())).received[0].message == messages[1]

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from cqs.cache.memory.sends import SendRecords
 from cqs.coherence.expiry import REASON
+from cqs.coherence.loading import read_ahead
 from cqs.dead_letter_reason import Failure
 from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.features import NAMES, RECENT_SENDS
@@ -339,3 +340,25 @@ async def test_no_copy_is_discarded_beside_an_older_node(site):
     await attempt(site, 2)
     await refill(site)
     assert await count_delivered(site) == 2
+
+
+@pytest.mark.parametrize("age_ms", [0, WINDOW_MS + 1_000])
+async def test_reading_ahead_leaves_a_replaced_copy_to_its_receive(site, age_ms):
+    await leave_orphan(site)
+    await attempt(site, 2)
+    await site.town.pass_ms(age_ms)
+    await refill(site)
+    with mock.patch.object(read_ahead, "GAP", 0):
+        for shard in site.queue.list_shards():
+            await site.b.engine.coherence.read_path.read_ahead._run_round(shard)
+    assert await count_delivered(site) == 1
+
+
+async def test_retry_is_answered_with_a_copy_that_was_read_ahead(site):
+    await leave_orphan(site)
+    await refill(site)
+    with mock.patch.object(read_ahead, "GAP", 0):
+        for shard in site.queue.list_shards():
+            await site.b.engine.coherence.read_path.read_ahead._run_round(shard)
+    await attempt(site, 2)
+    assert await count_delivered(site) == 1

@@ -14,7 +14,7 @@ NAMES = (
     "put", "take", "forget_takes", "find_ready", "hide", "adopt", "fence", "release", "register_pop", "remove",
     "reveal", "redelay", "vesting", "vesting_wait", "next_vesting", "forward_wakeup",
     "scan", "browse", "lookup", "removed", "survey",
-    "configure", "reserve", "postpone", "backlogs", "scan_zones", "record_sends",
+    "configure", "reserve", "postpone", "backlogs", "scan_zones", "record_sends", "find_bodiless", "add_contents",
 )  # fmt: skip
 """The actions."""
 UPKEEP = ("server_keys", "sweep", "evictable")
