@@ -270,23 +270,28 @@ def test_a_fresh_ring_of_three_delivers_from_its_first_second(seed):
     check_steps(load, span, SHARE_MIN * RATE)
 
 
+@pytest.fixture
+def cluster() -> Iterator[Cluster]:
+    with Cluster({"dc1": Share(cassandra=1, redis=2, api=2)}) as cluster:
+        yield cluster
+
+
 @needs("redis-server", "java", "mvn")
 @on_uvloop
-async def test_two_nodes_go_on_delivering_when_every_redis_is_killed(seed):
+async def test_two_nodes_go_on_delivering_when_every_redis_is_killed(cluster, seed):
     """Redis stays dead, so Cassandra also serves the drain."""
-    with Cluster({"dc1": Share(cassandra=1, redis=2, api=2)}) as cluster:
-        endpoints, ports = [node.endpoint for node in cluster.apis], [redis.port for redis in cluster.redises]
-        await warm_up(endpoints)
-        async with ScheduledLoad(endpoints, Workload(), seed) as load:
-            await load.run(SETTLE_S, NO_REDIS_RATE)
-            show("with Redis", load, await load.run(MEASURE_S))
-            for redis in cluster.redises:
-                redis.kill()
-            span = show("without Redis", load, await load.run(NO_REDIS_S))
-            reports = [await asyncio.to_thread(list_troubles, node) for node in cluster.apis]
-            print("\n/ready:", *reports, sep="\n  ")
-            outcome = await drain(load)
-        check_safety(cluster.apis, outcome)
+    endpoints, ports = [node.endpoint for node in cluster.apis], [redis.port for redis in cluster.redises]
+    await warm_up(endpoints)
+    async with ScheduledLoad(endpoints, Workload(), seed) as load:
+        await load.run(SETTLE_S, NO_REDIS_RATE)
+        show("with Redis", load, await load.run(MEASURE_S))
+        for redis in cluster.redises:
+            redis.kill()
+        span = show("without Redis", load, await load.run(NO_REDIS_S))
+        reports = [await asyncio.to_thread(list_troubles, node) for node in cluster.apis]
+        print("\n/ready:", *reports, sep="\n  ")
+        outcome = await drain(load)
+    check_safety(cluster.apis, outcome)
 
     check_steps(load, span, NO_REDIS_RATE / 2)
     assert outcome.duplicates <= DUPLICATE_SHARE_MAX * outcome.acknowledged, outcome
