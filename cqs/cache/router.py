@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 from collections.abc import AsyncIterator, Coroutine, Mapping
 from typing import NamedTuple
 
@@ -28,7 +29,7 @@ from cqs.errors import CacheUnavailable
 from cqs.sharding.server_list import ListedServer, ServerList, ServerState
 from cqs.sharding.shard import Shard
 
-PINNED_S, _PIN_POLL_S = 0.5, 0.005
+PINNED_S, POSTPONED_S_MAX, _PIN_POLL_S = 0.5, 8.0, 0.005
 RENEWAL_S_MAX, _RENEWAL_POLL_S = 4.0, 0.02
 _PLACES_MAX = 100_000
 _OUT = "is out: its queues are served by the other servers"
@@ -61,7 +62,8 @@ class Router:
         self.is_store_failing = False
         """The lease can't be renewed. Standard shards are then served without it: their receives check the store."""
         self._until_s = float("inf")
-        self._settled = self._pins = self._changes = 0
+        self._settled = self._pins = 0
+        self._change_due_s = -math.inf
         self._sleepers: ShardWaiters | None = None
         self._places: dict[Shard, Place] = {}
         self._left: list[Place] = []
@@ -124,8 +126,9 @@ class Router:
 
     @contextlib.asynccontextmanager
     async def pin(self) -> AsyncIterator[None]:
-        """Surrounds calls that must all reach one place. `change` waits for them, but no longer than PINNED_S."""
-        while self._changes:
+        """Surrounds calls that must all reach one place. They wait for a change of the list that is due, and it for
+        them."""
+        while self.is_changing:
             await self._clock.sleep(_PIN_POLL_S)
         self._pins += 1
         try:
@@ -133,17 +136,27 @@ class Router:
         finally:
             self._pins -= 1
 
-    async def change(self, servers: ServerList) -> None:
-        """Switches to this list once the pinned calls have ended; does nothing if it is not the newest by then."""
-        until_s = self._now_s() + PINNED_S
-        self._changes += 1
-        try:
-            while self._pins and self._now_s() < until_s:
-                await self._clock.sleep(_PIN_POLL_S)
-        finally:
-            self._changes -= 1
+    @property
+    def is_changing(self) -> bool:
+        """Whether a newer list waits for pinned calls."""
+        return self._now_s() < self._change_due_s
+
+    async def change(self, servers: ServerList) -> bool:
+        """Switches to this list once the pinned calls have ended, and returns whether it did. Call it after each
+        heartbeat, which it holds up for PINNED_S at most. While the old list's lease lasts without a break, no node
+        serves a moved shard before this one has switched. So the switch may wait for later heartbeats, up to
+        POSTPONED_S_MAX."""
+        began_s = self._now_s()
+        if self._change_due_s == -math.inf:
+            self._change_due_s = began_s + POSTPONED_S_MAX
+        while self._pins and self._now_s() < began_s + PINNED_S:
+            await self._clock.sleep(_PIN_POLL_S)
+        if self._pins and self.is_leased and self.is_changing:
+            return False
+        self._change_due_s = -math.inf
         if servers.revision > self.list.revision:
             self.use(servers)
+        return True
 
     def use(self, servers: ServerList) -> None:
         """Switches to this list at once, and gives up the places that it changes. Receives that wait there look

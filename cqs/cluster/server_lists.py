@@ -60,7 +60,7 @@ class ServerLists:
         way to an older node's list."""
         router = self.router
         is_usable = not router.refusal and router.is_settled and self._reconnects.is_settled
-        return (self._is_giving_way or is_usable) and not self._is_replacing
+        return (self._is_giving_way or is_usable) and not (self._is_replacing or router.is_changing)
 
     def describe(self, me: Node) -> Node:
         """Returns this node's next heartbeat, with the list that it uses and the servers that it reaches."""
@@ -75,10 +75,9 @@ class ServerLists:
         )
 
     async def read(self) -> None:
-        """Uses the stored list from now on."""
+        """Uses the stored list from now on, or from a later heartbeat if pops are under way."""
         found = await self._coordination.read_server_list()
-        if found is not None and found.revision > self.router.list.revision:
-            await self.router.change(found)
+        if found is not None and found.revision > self.router.list.revision and await self.router.change(found):
             _log.info(
                 "redis_servers_listed",
                 revision=found.revision,

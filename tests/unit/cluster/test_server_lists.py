@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from contextlib import AsyncExitStack
+
 import msgspec
 import pytest
 
+from cqs.cache.router import POSTPONED_S_MAX
 from cqs.cluster.membership import LEASE_S, NODE_TTL_MS
 from cqs.cluster.server_changes import add_server
 from cqs.errors import CacheUnavailable, StoreUnavailable
@@ -205,3 +208,28 @@ async def test_a_node_that_did_not_beat_for_as_long_as_it_lives_does_not_believe
 
     await town.beat()
     assert not marks.is_suspect(SHARDS[0])
+
+
+@pytest.mark.parametrize("end", ["call ends", "time is up", "lease ends"])
+async def test_a_pinned_call_holds_up_a_move_while_the_other_nodes_wait_for_it(end, monkeypatch):
+    monkeypatch.setattr("cqs.cache.router.PINNED_S", 0)
+    town = Town("x", "y")
+    a, b = await town.node("a"), await town.node("b")
+    await town.beat()
+    moving = next(shard for shard in SHARDS if a.router.locate(shard).name == "x")
+
+    async with AsyncExitStack() as pinned:
+        await pinned.enter_async_context(a.router.pin())
+        await town.set_state("x", ServerState.OUT)
+        await town.pass_ms(NODE_TTL_MS + 1_000)
+        assert a.router.route(moving).name == "x" and not is_served(b, moving)
+        if end == "call ends":
+            await pinned.aclose()
+        elif end == "time is up":
+            await town.pass_ms(int(POSTPONED_S_MAX) * 1_000 - NODE_TTL_MS)
+        else:
+            town.clock.advance_ms(int(LEASE_S) * 1_000)
+            a.router._change_due_s += LEASE_S
+        await town.beat("a")
+
+        assert a.router.locate(moving).name == "y"
