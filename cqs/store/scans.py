@@ -66,4 +66,4 @@ class StoreScans:
     """A cheaper `leases`, which may also return those of deleted messages. None = the store has none."""
     recheck_leases: Callable[[Queue, Sequence[Lease]], Awaitable[list[Lease | None]]] | None = None
     """A cheaper one still, for unexpired leases that were written just after `find_leases`. It returns each, or a
-    concurrent one that has replaced it."""
+    concurrent one that has replaced it, unless that has a timeout which the queue's other leases lack."""

@@ -23,9 +23,9 @@ store keeps the lease with the highest number, and a node that finds another's l
     leases: m is mine              leases: m is another's, a collision      leases: m is another's; writes none
 
 So a duplicate needs a node with the higher number that is slower, between its first read and its write, than the whole
-take of the other. Each row is assigned to a node. Others give its messages lower numbers, and wait longer while they
-have rivals, so only a stall of that node can cause one. With a consistency hint, rows do not count: the nodes are
-spread over the queue's K oldest messages.
+take of the other. Each row has an owner among the nodes, which gives its messages higher numbers. The others wait
+longer once they have met a rival, so only a stall of the owner can cause one. With a consistency hint, rows do not
+count: the nodes are spread over the queue's K oldest messages.
 
 A FIFO queue returns nothing in this mode, since its order can't be kept without the cache; SQS allows an empty
 response. A message's content is read after its lease, because a delete removes both:
@@ -79,8 +79,9 @@ from cqs.util.aio import run_until
 
 RIVALS_S_MAX = 0.25
 CACHE_POLL_S = 0.1
-HANDICAP_MS = 500
-"""The receive numbers for another node's rows are those of so long ago."""
+OWNER_LEAD_MS = 1_500
+"""How far ahead of its clock a node numbers the leases of its own rows. Clocks may differ by a second. Its rivals'
+numbers can't lag instead, since they must be above those of a cache that was filled a moment ago."""
 LATE_MS = 5_000
 """A message that a take has held so long, and for half of its visibility timeout, is not delivered."""
 CHOICES_MAX = 3
@@ -156,7 +157,8 @@ class Fallback(Mechanism):
         epoch, is_lost = self.epochs.observe(shard), shard in self.marks or self.faults.has_seen(queue)
         addresses = [one.address for one in picked]
         foreign = set(filter(page.is_foreign, addresses))
-        hold = partial(self._hold, shard, request, foreign)
+        owned = set(addresses) - foreign if self.cluster.membership.others and not has_hint else set[int]()
+        hold = partial(self._hold, shard, request, owned)
         chosen, leased = list(map(hold, picked)), Held()
         hidden = addresses if request.visibility_ms else []
         self.pages.remove(page, hidden)
@@ -168,9 +170,10 @@ class Fallback(Mechanism):
             if not request.visibility_ms:
                 whole = await self._add_contents(queue, leased)
                 return whole, not whole
-            if leased and self._may_be_outbid(is_owner=not (has_hint or foreign)):
+            may_be_outbid = self._may_be_outbid(is_owner=not (has_hint or foreign))
+            if leased and may_be_outbid:
                 await self._wait_for_rivals(began_s, is_yielding=bool(foreign) and began_s < page.contested_s)
-            won = await self._filter_won(queue, leased, is_prompt=True)
+            won = await self._filter_won(queue, leased, is_prompt=True, may_be_outbid=may_be_outbid)
             if len(won) < len(leased):
                 self.pages.record_rival(page, [one.address for one in _subtract(leased, won)])
             whole = await self._add_contents(queue, won)
@@ -182,7 +185,7 @@ class Fallback(Mechanism):
             self.leases.discard(shard, hidden)
             if request.visibility_ms:
                 self.store.lease_soon(queue, [to_released_lease(received) for received in leased])
-            page.expire()
+            self.pages.rewind(page, addresses)
             raise
         finally:
             if leased:
@@ -222,10 +225,10 @@ class Fallback(Mechanism):
             return shard not in self.marks.dirty and (await self.cache.state(shard)).residency is Residency.READY
         return False
 
-    def _hold(self, shard: Shard, request: TakeRequest, foreign: Container[int], message: Stored) -> Received:
+    def _hold(self, shard: Shard, request: TakeRequest, owned: Container[int], message: Stored) -> Received:
         """Plans the message's next lease, and records it as hidden by this node."""
         now_ms, last = self.clock.now_ms(), message.lease
-        handicap_ms = HANDICAP_MS if message.address in foreign else 0
+        lead_ms = OWNER_LEAD_MS if message.address in owned else 0
         received = Received(
             address=message.address,
             sent_ms=message.sent_ms,
@@ -235,7 +238,7 @@ class Fallback(Mechanism):
             receive_count=1 + (last.receive_count if last is not None else 0),
             first_receive_ms=last.first_receive_ms if last is not None and last.first_receive_ms else now_ms,
             receive_number=self.leases.next_number(
-                now_ms, self.shared.rng, last.receive_number if last else 0, handicap_ms
+                now_ms, self.shared.rng, last.receive_number if last else 0, lead_ms
             ),
             received_ms=now_ms,
             hidden_until_ms=request.compute_deadline_ms(now_ms),
@@ -288,15 +291,19 @@ class Fallback(Mechanism):
         if (took_s := self.clock.monotonic_s() - began_s) > 0:
             await self.clock.sleep(min(2 * took_s, RIVALS_S_MAX) + is_yielding * RIVALS_S_MAX)
 
-    async def _filter_won(self, queue: Queue, held: Held, *, is_prompt: bool = False) -> Held:
+    async def _filter_won(
+        self, queue: Queue, held: Held, *, is_prompt: bool = False, may_be_outbid: bool = True
+    ) -> Held:
         """Returns the messages whose stored lease is ours. One without a lease was received by another node and
-        deleted. `is_prompt` says that the leases were read and written a moment ago, which allows a cheaper check."""
+        deleted. With `is_prompt`, the leases were read and written a moment ago, and the contents are read next. That
+        allows a cheaper check, and the cheapest if no rival is expected to have a higher number."""
         if not held or not self.cluster.membership.others:
             return held
-        if self.scans.recheck_leases is None or not is_prompt:
-            leases = await self.store.leases(queue, [one.address for one in held])
-        else:
+        if is_prompt and not may_be_outbid and self.scans.recheck_leases is not None:
             leases = await self.scans.recheck_leases(queue, to_leases(held))
+        else:
+            find = (is_prompt and self.scans.find_leases) or self.store.leases
+            leases = await find(queue, [one.address for one in held])
         return self._keep_ours(queue, held, [None if lease is None else lease.receive_number for lease in leases])
 
     def _filter_timely(self, queue: Queue, held: Held) -> Held:

@@ -66,14 +66,14 @@ class FallbackLeases(Mechanism):
         self._writers: dict[Shard, int] = {}
         self._number = 0
 
-    def next_number(self, now_ms: int, rng: random.Random, last: int = 0, handicap_ms: int = 0) -> int:
+    def next_number(self, now_ms: int, rng: random.Random, last: int = 0, lead_ms: int = 0) -> int:
         """Returns a receive number above those of earlier fills, and unlikely to equal another node's. It is above the
         message's `last` one whatever the clocks say, since the store keeps the lease with the highest. The numbers have
         random gaps: a cache that learns one counts on from it, and would give the next to the same message, whose two
-        leases would then pass for one. With `handicap_ms`, it is a number of so long ago, which loses to a rival's."""
+        leases would then pass for one. With `lead_ms`, it is that of a clock so far ahead, and beats a rival's."""
         chance = rng.getrandbits(_RANDOM_BITS)
         self._number = max(self._number + 1 + chance % _GAP_MAX, first_receive_number(now_ms) + chance)
-        number = first_receive_number(now_ms - handicap_ms) + chance if handicap_ms else self._number
+        number = self._number + first_receive_number(now_ms + lead_ms) - first_receive_number(now_ms)
         return number if number > last else last + 1 + rng.getrandbits(_RANDOM_BITS // 2)
 
     def get_active(self, shard: Shard, now_ms: int) -> dict[int, Lease]:

@@ -44,8 +44,9 @@ FRESH_S = 1.0
 """A page that has enough messages is used for at least so long."""
 OVERLAP_MS = 2_000
 """Reads go over the newest messages again, since those with earlier addresses may still be on their way."""
-END_PAUSE, END_PAUSE_S_MAX, RESTART_PAUSE = 3, 1.0, 10
+END_PAUSE, RESTART_PAUSE = 3, 10
 """The pauses after a read that found the end of the queue, and before a restart, in multiples of the read's time."""
+END_PAUSE_S_MAX, RESTART_PAUSE_S_MAX = 1.0, 3.0
 SKIPPED_MIN, SKIPPED_MAX, PAUSE_S_PER_SKIPPED = 1_000, 200_000, 0.0001
 """So many hidden messages also postpone the restart. One receive skips SKIPPED_MAX, and the next goes on from there."""
 CONTESTED_S = 10.0
@@ -75,10 +76,6 @@ class Page:
 
     def is_foreign(self, address: int) -> bool:
         return ids.row_of(address) in self.foreign_rows
-
-    def expire(self) -> None:
-        """Makes the next read begin anew, which finds the messages that were taken off the page and not leased."""
-        self.restart_s = self.restarted_s = -math.inf
 
 
 @dataclass(eq=False)
@@ -123,9 +120,10 @@ class Pages(Mechanism):
         gone = set(addresses)
         page.free = [one for one in page.free if one.address not in gone]
 
-    def rewind(self, page: Page) -> None:
-        """Empties a page that has proved stale. The next read goes over its messages again."""
-        page.next, page.free = min([page.next, *map(_ADDRESS, page.free)]), []
+    def rewind(self, page: Page, removed: Sequence[int] = ()) -> None:
+        """Empties a page that has proved stale. The next read goes over its messages again, and over those `removed`
+        from it that were not leased."""
+        page.next, page.free = min([page.next, *removed, *map(_ADDRESS, page.free)]), []
 
     def record_rival(self, page: Page, addresses: Sequence[int]) -> None:
         """Records that other nodes have taken these messages. They will go on in their own rows, so this node leaves
@@ -156,31 +154,40 @@ class Pages(Mechanism):
         )
 
     async def _read(self, queue: Queue, page: Page, wanted: int) -> None:
-        """Reads on, or from the beginning if that is due. A read that fails or is cancelled changes nothing."""
+        """Reads on, or from the beginning if that is due. One that fails keeps its way past hidden messages."""
         began_s, recent = self.clock.monotonic_s(), ids.first_at(self.clock.now_ms() - OVERLAP_MS)
-        is_restart, found, skipped, end = began_s >= page.restart_s, list[Stored](), 0, ids.END
+        if is_restart := began_s >= page.restart_s:
+            page.next, page.skipped, page.restart_s = 0, 0, math.inf
         lacking = wanted if is_restart else wanted - len(page.free)
-        scan = cast("AsyncGenerator[list[Stored]]", self.store.scan(queue, 0 if is_restart else page.next))
-        async with aclosing(scan):
-            async for stored in scan:
-                free = list(filter(self._build_filter(queue), stored))
-                found, skipped = found + free, skipped + len(stored) - len(free)
-                if len(found) >= lacking or skipped >= SKIPPED_MAX:
-                    end = stored[-1].address + 1
-                    break
+        found, end = await self._scan(queue, page, lacking)
         now_s = self.clock.monotonic_s()
         if is_restart:
-            page.free, page.skipped, page.restarted_s, page.restart_s = [], 0, now_s, math.inf
-        page.skipped += skipped
-        if skipped >= SKIPPED_MAX:
-            page.next = end
-        else:
+            page.free, page.restarted_s = [], now_s
+        if found or end == ids.END:
             page.next = min(end, max(recent, page.next if page.skipped >= SKIPPED_MAX else 1))
             if page.restart_s == math.inf:
                 skipping_s = page.skipped * PAUSE_S_PER_SKIPPED if page.skipped >= SKIPPED_MIN else 0
-                page.restart_s = now_s + max(RESTART_PAUSE * (now_s - began_s), skipping_s)
+                page.restart_s = now_s + max(min(RESTART_PAUSE * (now_s - began_s), RESTART_PAUSE_S_MAX), skipping_s)
         page.read_s = now_s + (min(END_PAUSE * (now_s - began_s), END_PAUSE_S_MAX) if end >= recent else 0)
         self._sort(queue, page, found)
+
+    async def _scan(self, queue: Queue, page: Page, lacking: int) -> tuple[list[Stored], int]:
+        """Returns the next free messages, and the address up to which the store was read. They are no more than the
+        shard's share of the memory, or the pages of many backlogs would evict each other."""
+        found, skipped_max = list[Stored](), page.skipped + SKIPPED_MAX
+        share = max(lacking, KEPT_MAX // (2 * len(self._by_shard) or 1))
+        async with aclosing(cast("AsyncGenerator[list[Stored]]", self.store.scan(queue, page.next))) as scan:
+            async for stored in scan:
+                free = list(filter(self._build_filter(queue), stored))
+                found += free
+                page.skipped += len(stored) - len(free)
+                if not found:
+                    page.next = stored[-1].address + 1
+                if len(found) > share:
+                    return found[:share], found[share].address
+                if len(found) >= lacking or page.skipped >= skipped_max:
+                    return found, stored[-1].address + 1
+        return found, ids.END
 
     def _sort(self, queue: Queue, page: Page, found: Sequence[Stored]) -> None:
         """Adds messages to the page. Rendezvous hashing assigns each row to a node, which takes its own rows first. So

@@ -175,3 +175,35 @@ async def test_pages_hold_no_contents_and_are_bounded_with_thousands_of_queues(m
     kept = [one for page in pages_of(bench)._by_shard.values() for one in page.free]
     assert 0 < len(kept) <= 1_000
     assert {type(one) for one in kept} == {Stored} and not hasattr(kept[0], "body")
+
+
+async def test_one_slow_read_does_not_keep_a_message_hidden_for_long_after_its_timeout():
+    town, a, _, queue = await without_cache([0])
+    stalls_ms = [4_000]
+
+    async def stall():
+        town.clock.advance_ms(stalls_ms.pop() if stalls_ms else 0)
+
+    before_scans(town.store, stall)
+    assert await a.receive(queue, 1, 5_000)
+
+    town.clock.advance_ms(5_001)
+
+    assert await a.bodies(queue) == ["0"]
+
+
+async def test_the_pages_of_many_backlogs_do_not_evict_each_other(monkeypatch):
+    monkeypatch.setattr(pages, "KEPT_MAX", 1_000)
+    bench, scans = await make_bench(), []
+    queues = [await bench.activate(await bench.create(f"queue-{number}")) for number in range(5)]
+    for queue in queues:
+        await store_in_rows(bench, queue, [0] * 400)
+
+    async def count():
+        scans.append(None)
+
+    before_scans(bench.store, count)
+    for queue in queues * 6:
+        assert (await pages_of(bench).fill(queue, 10)).free
+
+    assert len(scans) <= 2 * len(queues)
