@@ -20,8 +20,11 @@ def make(clock: ManualClock) -> Maker:
 
 
 @pytest.fixture
-def home(tmp_path: Path, clock: ManualClock) -> SqliteHome:
-    return SqliteHome(tmp_path / "data", clock)
+async def home(tmp_path: Path, clock: ManualClock) -> AsyncIterator[SqliteHome]:
+    """Closes what the test opened: a store's threads must not outlive the test's event loop."""
+    home = SqliteHome(tmp_path / "data", clock)
+    yield home
+    await home.close()
 
 
 @pytest.fixture

@@ -10,6 +10,7 @@ import msgspec
 import pytest
 
 from cqs.cache.interface import Entry
+from cqs.cache.router import POSTPONED_S_MAX
 from cqs.coherence.paths.pop_path import LEASE_MS
 from cqs.errors import AccessDenied, CacheUnavailable, OutcomeUnknown, StoreUnavailable, UnsupportedOperation
 from cqs.queue import Redrive
@@ -349,20 +350,20 @@ async def test_moved_message_stays_hidden_while_a_move_task_waits_for_pops(name,
     assert await town.cache.lookup(shard_of(queue), [held.message.address]) == [None]
 
 
-@pytest.mark.parametrize(("is_stalled", "bodies"), [(False, ["m"]), (True, [])])
-async def test_shard_moves_to_another_server_only_after_its_pop_unless_that_stalls(is_stalled, bodies):
+@pytest.mark.parametrize(("stall_s", "bodies"), [(0, ["m"]), (3, ["m"]), (POSTPONED_S_MAX + 1, [])])
+async def test_shard_moves_to_another_server_only_after_its_pop_unless_that_stalls_too_long(stall_s, bodies):
     town = Town("x", "y")
     a = await town.node("a")
     queue = await town.create_on("x", a)
     await a.send(queue, "m")
     finish = await start_pop(a, queue, town.store, "delete")
     await town.set_state("x", ServerState.REMOVED)
-    beat = asyncio.create_task(town.beat())
+    await town.beat()
 
-    await (beat if is_stalled else yield_until(lambda: a.router._changes > 0))
+    await town.pass_ms(int(stall_s * 1_000), is_working=False)
 
     assert await finish() == bodies
-    await beat
+    await town.beat()
     assert a.router.locate(shard_of(queue)).name == "y"
 
 
