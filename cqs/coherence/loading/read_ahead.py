@@ -108,9 +108,10 @@ class ReadAhead(Mechanism):
         wanted = [one for one in dict.fromkeys(found) if (queue.storage_id, one) not in self.store.damage]
         for page in _split(wanted):
             read = await self.store.read(queue, page)
-            small = await self.repeats.filter_unrepeated(queue, [one for one in read if not _is_large(one)])
-            kept = await self.cache.add_contents(shard, self.epochs.validate(observed), small)
-            if any(map(_is_large, read)):
+            small = [one for one in read if not _is_large(one)]
+            unrepeated = await self.repeats.filter_unrepeated(queue, small)
+            kept = await self.cache.add_contents(shard, self.epochs.validate(observed), unrepeated)
+            if len(small) < len(read):
                 return LARGE_PAUSE_S
             if 2 * kept <= len(page):
                 return PAUSE_S

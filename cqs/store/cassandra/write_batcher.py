@@ -46,7 +46,7 @@ WAIT_S_MAX = 5.0
 """A write that has waited this long for the batches before it is given up: scans rely on this bound of how late a write
 can be (low_water.py), and its caller has most likely gone."""
 STATEMENT_WEIGHT = 128
-_TOO_SLOW = "Cassandra is too slow. Nothing was written."
+TOO_SLOW = "Cassandra is too slow. Nothing was written."
 
 
 class _Entry(msgspec.Struct):
@@ -182,7 +182,7 @@ class WriteBatcher:
             self._settle(lane, [lane.pop()], error)
             turn = None
         while lane.entries and self._now_s() - lane.entries[0].entered_s >= WAIT_S_MAX:  # Also after a pause.
-            self._settle(lane, [lane.pop()], StoreBehind(_TOO_SLOW))
+            self._settle(lane, [lane.pop()], StoreBehind(TOO_SLOW))
         lane.is_asking = False
         if turn is not None:
             with turn:

@@ -38,7 +38,7 @@ from cqs.store.cassandra.driver.failure_detector import GivenUp
 from cqs.store.cassandra.driver.scheduler import Line, Turn
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.statements import Decision
-from cqs.store.cassandra.write_batcher import WAIT_S_MAX
+from cqs.store.cassandra.write_batcher import TOO_SLOW, WAIT_S_MAX
 from cqs.store.interface import Claim
 
 CLAIMS_MAX = 100
@@ -88,7 +88,7 @@ class ClaimBatcher:
         while waiting:
             if self._session.scheduler.now_s() - waiting[0].entered_s >= WAIT_S_MAX:
                 if not (late := waiting.pop(0)).answer.done():
-                    late.answer.set_exception(StoreBehind("Cassandra is too slow. Nothing was written."))
+                    late.answer.set_exception(StoreBehind(TOO_SLOW))
                 continue
             batch = _next_batch(waiting)
             one = _Round(self._session, self._resolver, self._clock, self._last, batch, waiting)
