@@ -21,7 +21,7 @@ EXEMPT = {
     "cqs/cache/router.py:pin",
     "cqs/cache/router.py:wait_for_lease",
     "cqs/cluster/server_changes.py:_wait_until_reached",
-    "cqs/coherence/deadlines.py:correct",
+    "cqs/coherence/loading/deadlines.py:correct",
     "cqs/coherence/loading/fill.py:fill_now",
     "cqs/coherence/loading/loader.py:_read_batch",
     "cqs/coherence/paths/pools.py:append",

@@ -31,8 +31,8 @@ from cqs.clock import Clock
 from cqs.cluster.cluster import build_clustered, build_standalone
 from cqs.cluster.homes import COVER_MS, GRACE_FIFO_MS, HOLD_MS
 from cqs.cluster.membership import NODE_TTL_MS
-from cqs.coherence.recovery import dirty_marks
-from cqs.coherence.recovery.dirty_marks import DirtyMarks
+from cqs.coherence.state import dirty_marks
+from cqs.coherence.state.dirty_marks import DirtyMarks
 from cqs.errors import CacheUnavailable
 from cqs.node import heartbeat
 from cqs.queue import Queue

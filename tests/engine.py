@@ -25,7 +25,7 @@ from cqs.cache.memory.cache import MemoryCache
 from cqs.cache.wakeups import LocalWakeups, Wakeups
 from cqs.cluster.cluster import Cluster, build_standalone
 from cqs.coherence.datacenters.home_cache import HomeCache
-from cqs.coherence.local_waiters import LocalWaiters
+from cqs.coherence.queues.local_waiters import LocalWaiters
 from cqs.coherence.registry import Registry
 from cqs.errors import CacheUnavailable
 from cqs.ids import Addresses

@@ -1,4 +1,4 @@
-"""The records by which a cluster recognizes a repeated send (`cqs.coherence.repeated_sends`).
+"""The records by which a cluster recognizes a repeated send (`cqs.coherence.retries.repeated_sends`).
 
     key      queue (8) │ invocation's key (16)
     record   size (1) │ address (16) │ attempt (1) │ stage (1) │ shard (2) │ unless both are 0: origin (16) │ took (2)

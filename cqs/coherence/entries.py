@@ -96,7 +96,7 @@ def to_entry(queue: Queue, stored: Stored, now_ms: int) -> Entry:
 
 def to_state(queue: Queue, lease: Lease) -> State:
     """Returns the state of a message while this lease lasts. A lease without a receive stands for a delay, and comes
-    from `cqs.coherence.deadlines`."""
+    from `cqs.coherence.loading.deadlines`."""
     is_delayed = not lease.receive_number or (queue.pool is not None and not lease.first_receive_ms)
     return State.DELAYED if is_delayed else State.IN_FLIGHT
 

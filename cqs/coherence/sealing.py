@@ -8,10 +8,10 @@ So the code above knows only plain messages, and the code below keeps a sealed (
 ciphertext is bound to the message's place: the storage id of its shard, and its address (id) there. So a moved message
 is decrypted, and sealed again for its new place.
 
-A message that does not decrypt, or names a key that was never stored, is damaged (`cqs.coherence.damaged`). A message
-whose key this server can't unwrap is not damaged: its read fails. A key is stored before its first use, but after a
-partition it can reach other data centres long after its messages. So it counts as never stored only if none of them has
-it.
+A message that does not decrypt, or names a key that was never stored, is damaged (`cqs.coherence.retention.damaged`). A
+message whose key this server can't unwrap is not damaged: its read fails. A key is stored before its first use, but
+after a partition it can reach other data centres long after its messages. So it counts as never stored only if none of
+them has it.
 """
 
 from __future__ import annotations

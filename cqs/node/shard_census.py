@@ -19,8 +19,8 @@ from dataclasses import dataclass, field
 
 from cqs import ids
 from cqs.audit.census import MESSAGES_MAX, MINUTE_MS, build_census, encode_census, find_minute_ms
-from cqs.coherence.expiry import SKEW_MS_MAX
-from cqs.coherence.settling import find_generation
+from cqs.coherence.evidence.settling import find_generation
+from cqs.coherence.retention.expiry import SKEW_MS_MAX
 from cqs.journal.journal import Journal
 from cqs.queue import Queue
 from cqs.service.engine import Engine

@@ -21,7 +21,7 @@ import structlog
 
 from cqs.cache.interface import NO_REDIS, ServerReport
 from cqs.cluster.membership import Membership
-from cqs.coherence.expiry import Expiry
+from cqs.coherence.retention.expiry import Expiry
 from cqs.journal.journal import Journal
 from cqs.runtime.backends import CacheServers
 from cqs.store.backend import Health

@@ -20,7 +20,7 @@ import structlog
 from cqs import __version__, features
 from cqs.api.forwarding.handshake import seal_key
 from cqs.clock import Clock, SystemClock
-from cqs.coherence.settling import Settler
+from cqs.coherence.evidence.settling import Settler
 from cqs.config import Config, Loaded
 from cqs.errors import ConfigError, CqsError
 from cqs.identity import Identities, Mode

@@ -35,7 +35,7 @@ from cqs.clock import Clock, SystemClock
 from cqs.cluster.cluster import Cluster
 from cqs.cluster.worker_rpc import SingleWorker, WorkerRpc
 from cqs.coherence.datacenters.home_cache import HomeCache
-from cqs.coherence.local_waiters import LocalWaiters
+from cqs.coherence.queues.local_waiters import LocalWaiters
 from cqs.coherence.registry import Registry
 from cqs.coherence.sealing import Sealing
 from cqs.config import Config

@@ -6,7 +6,7 @@ queue is active, which means recently sent to or known to hold messages:
 
     somebody asks for this queue's counts ──► it is filled and counted; else the store is counted, or the call fails
     a listing or a sample, an active queue ──► lost: filled one after another, for a few seconds per count
-    a listing or a sample, any other queue ──► taken for empty (`cqs.coherence.activity`)
+    a listing or a sample, any other queue ──► taken for empty (`cqs.coherence.queues.activity`)
 
 Without the refill, the counts of a backlog that nobody touches would stay 0 after Redis has lost it, and an autoscaler
 that starts consumers by those counts would start none. Where several data centres share the store, a node fills only

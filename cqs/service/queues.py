@@ -23,8 +23,9 @@ Messages acknowledged before the purge began are gone after it, and messages sen
 concurrent ones may do either, as on SQS. Deduplication is recorded under the storage id, so a purged queue remembers no
 deduplication ids.
 
-In a cluster, a purge waits until no node acknowledges sends to the old generation (`cqs.coherence.registry_sync`). A
-deletion mostly leaves that wait to whoever uses the name again, so that tearing down many queues is quick:
+In a cluster, a purge waits until no node acknowledges sends to the old generation
+(`cqs.coherence.queues.registry_sync`). A deletion mostly leaves that wait to whoever uses the name again, so that
+tearing down many queues is quick:
 
     node A                  store                       node C                      node B
     ──────                  ─────                       ──────                      ──────
@@ -41,7 +42,7 @@ from base64 import urlsafe_b64decode, urlsafe_b64encode
 import msgspec
 
 from cqs import limits
-from cqs.coherence.registry_sync import SYNC_MS
+from cqs.coherence.queues.registry_sync import SYNC_MS
 from cqs.errors import (
     CqsError,
     InvalidParameterValue,

@@ -30,7 +30,7 @@ import structlog
 
 from cqs import digests, limits
 from cqs.coherence.paths.shard_router import call_by_shard
-from cqs.coherence.repeated_sends import list_repeats
+from cqs.coherence.retries.repeated_sends import list_repeats
 from cqs.errors import QueueDoesNotExist, SqsError
 from cqs.ids import texts_of
 from cqs.invocation import Invocation

@@ -1,4 +1,4 @@
-"""Records which stored messages a store's reads have found damaged. `cqs.coherence.damaged` reports them."""
+"""Records which stored messages a store's reads have found damaged. `cqs.coherence.retention.damaged` reports them."""
 
 from __future__ import annotations
 

@@ -38,7 +38,7 @@ PLACES = {
     ),
     "cluster": (
         *("cache/redis/", "node/heartbeat", "runtime/redis_process", "store/cassandra/"),
-        *("coherence/recovery/dirty_marks", "coherence/recovery/replaced_copies", "coherence/recovery/sweep"),
+        *("coherence/state/dirty_marks", "coherence/retries/replaced_copies", "coherence/recovery/sweep"),
     ),
     "one server": ("",),
 }

@@ -12,7 +12,7 @@ from cqs.cache.routed import RoutedCache, RoutedWakeups
 from cqs.cache.router import Router
 from cqs.cluster.cluster import build_clustered
 from cqs.coherence.datacenters.home_cache import HomeCache
-from cqs.coherence.local_waiters import LocalWaiters
+from cqs.coherence.queues.local_waiters import LocalWaiters
 from cqs.coherence.registry import Registry
 from cqs.errors import CqsError
 from cqs.ids import Addresses

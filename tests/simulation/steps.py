@@ -97,9 +97,9 @@ UNREACHED = ("cut_off_from_cache", "disturb_cache")
 EMPTIED = ("flush_cache", "kill_cache")
 HELD_UP = ("disturb_cache", "pause_node", "pause_cache")
 MOVED = ("change_servers", "cut_off_from_cache", "pause_cache")
-_MARKS = "coherence.recovery.dirty_marks."
+_MARKS = "coherence.state.dirty_marks."
 _LEASES = "coherence.paths.lease_path.LeasePath."
-_FALLBACK, _SYNC = "coherence.recovery.fallback.Fallback.", "coherence.registry_sync.RegistrySync."
+_FALLBACK, _SYNC = "coherence.recovery.fallback.Fallback.", "coherence.queues.registry_sync.RegistrySync."
 ROAMING_SENDERS = Plan(
     datacenters=2, nodes=1, queues=(FIFO,), faults=("move_traffic",) * 2, calls=(("claim",),), duration_s=30.0,
     gap_s=3.0, lengths_s=(1.0,), pause_s=0.3, skew_ms=800, lag_ms=(300, 500),
@@ -119,7 +119,7 @@ PROXY_SWITCHES = Plan(
 )  # fmt: skip
 
 STEPS = {
-    "dirty set": Step("coherence.recovery.dirty_set.DirtySet.add", returns(), (UNREACHED,)),
+    "dirty set": Step("coherence.state.dirty_set.DirtySet.add", returns(), (UNREACHED,)),
     "repair": Step("coherence.recovery.repair.Repair.step", answers(), (FIFO, UNREACHED)),
     "dirty marks": Step(_MARKS + "DirtyMarks._cover", answers(), (UNREACHED,)),
     "takeover of marks": Step(_MARKS + "DirtyMarks._take_over", answers(), (FIFO, UNREACHED, "kill_node")),
@@ -155,7 +155,7 @@ STEPS = {
         _FALLBACK + "_enter_in_cache", answers(lambda _, __, held, ___: held), (PLAIN, EMPTIED)
     ),
     "completion of originals": Step(
-        "coherence.recovery.originals.Originals.complete", answers(), (FIFO, "kill_node", ("append", "put"))
+        "coherence.retries.originals.Originals.complete", answers(), (FIFO, "kill_node", ("append", "put"))
     ),
     "dates by sequence": Step(
         "coherence.paths.fifo_path.FifoPath._date_by_sequence",
@@ -176,7 +176,7 @@ STEPS = {
         "coherence.datacenters.cross_dc.CrossDatacenter.check_fifo_sender", answers(), plan=ROAMING_SENDERS
     ),
     "reconciliation": Step("service.datacenters.queue_merge.list_orphans", returns([]), ("part_datacenters", OPERATOR)),
-    "dead letters for age": Step("coherence.expiry.Expiry.is_dead_lettering", returns(False), (EXPIRY_TAG,)),
+    "dead letters for age": Step("coherence.retention.expiry.Expiry.is_dead_lettering", returns(False), (EXPIRY_TAG,)),
     "failover": Step("cluster.failover.Failover.step", answers(), ("kill_cache for good",)),
     "terms": Step(
         "sharding.server_list.ServerList.place",

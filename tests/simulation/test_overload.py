@@ -7,8 +7,8 @@ import random
 
 import pytest
 
-from cqs.coherence.recovery.dirty_marks import DirtyMarks
-from cqs.coherence.registry_sync import RegistrySync
+from cqs.coherence.queues.registry_sync import RegistrySync
+from cqs.coherence.state.dirty_marks import DirtyMarks
 from cqs.errors import OutcomeUnknown
 from cqs.store.cassandra.driver.scheduler import Line, Scheduler
 from cqs.store.cassandra.write_batcher import WriteBatcher

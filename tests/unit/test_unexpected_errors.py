@@ -8,7 +8,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from cqs.cache.interface import Residency
-from cqs.coherence import expiry
+from cqs.coherence.retention import expiry
 from cqs.service import revisibility
 from cqs.sharding.shard import shard_of
 from cqs.testing.clock import ManualClock

@@ -23,10 +23,10 @@ from dataclasses import dataclass
 
 from cqs.cluster.homes import TAKEN, Homes
 from cqs.coherence.entries import Entries
-from cqs.coherence.loading.epochs import Epochs
 from cqs.coherence.loading.fill import Filler
-from cqs.coherence.loading.windows import Windows
 from cqs.coherence.shared import Mechanism
+from cqs.coherence.state.epochs import Epochs
+from cqs.coherence.state.windows import Windows
 from cqs.errors import CacheUnavailable, OutcomeUnknown, ServiceUnavailable, StoreUnavailable
 from cqs.queue import Queue
 from cqs.sharding.shard import Shard, shard_of

@@ -1,1 +1,1 @@
-"""Loads messages from the store into the cache: a whole shard, or a window at the head of a deep one."""
+"""Writes messages into the cache: single changes, a whole shard from the store, or the window of a deep one."""

@@ -5,11 +5,11 @@ has got (the CQS paper's Q.STATE):
        ▲                                                 │
        └────────── drop (purged, deleted), or lost ◄─────┘
 
-A shard is filled at its first use, and unasked only if its queue is active (`cqs.coherence.activity`). Redis forgets a
-shard that has not been used for an hour, so the shard of an idle, empty queue is normally absent.
+A shard is filled at its first use, and unasked only if its queue is active (`cqs.coherence.queues.activity`). Redis
+forgets a shard that has not been used for an hour, so the shard of an idle, empty queue is normally absent.
 
 A fill reads ids, times and leases, but no bodies: those are read when a message is received, or shortly before
-(`cqs.coherence.loading.read_ahead`). Leases keep messages in flight hidden until their own time, with their receive
+(`cqs.coherence.paths.read_ahead`). Leases keep messages in flight hidden until their own time, with their receive
 counts. A deep queue is ready as soon as its first messages, its head, are loaded. Top-ups load the rest later
 (`cqs.coherence.loading.top_up`). A pool is loaded for as long as it fits, since its turns and keys need it all. After a
 pair's standby has taken over, a pool too is ready with its head, once its limits know all messages that are in flight.
@@ -32,16 +32,16 @@ import structlog
 from cqs.cache.interface import Residency, Taken, TakeRequest
 from cqs.cache.memory.pointers import WINDOW_MS
 from cqs.cache.overflow import Notes, Overflow
-from cqs.coherence.activity import Activity
 from cqs.coherence.entries import to_entry
-from cqs.coherence.fault_recorder import FaultRecorder
-from cqs.coherence.idle import IdleQueues, create_empty_shard
-from cqs.coherence.loading.epochs import Epochs
+from cqs.coherence.evidence.fault_recorder import FaultRecorder
 from cqs.coherence.loading.loader import Load, Loader
 from cqs.coherence.loading.top_up import TopUps
-from cqs.coherence.loading.windows import UNLIMITED, Windows
-from cqs.coherence.registry_sync import RegistrySync
+from cqs.coherence.queues.activity import Activity
+from cqs.coherence.queues.registry_sync import RegistrySync
 from cqs.coherence.shared import LOAD_POLL_S, Mechanism
+from cqs.coherence.state.epochs import Epochs
+from cqs.coherence.state.idle import IdleQueues, create_empty_shard
+from cqs.coherence.state.windows import UNLIMITED, Windows
 from cqs.errors import CacheUnavailable, CqsError, OutcomeUnknown, StoreUnavailable
 from cqs.pool import Pool
 from cqs.queue import Queue

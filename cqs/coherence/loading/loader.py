@@ -2,7 +2,7 @@
 
 The first load of a shard is its fill. If the shard is deep, the cache holds only a window of its first messages. The
 rest is its overflow, from which later loads, called top-ups, take more. A load reads no contents; they follow once
-the shard has consumers (`cqs.coherence.loading.read_ahead`).
+the shard has consumers (`cqs.coherence.paths.read_ahead`).
 
 scan ──► not expired, not in the cache ──► FIFO: confirmed, sorted ──► while there is room ──► cache.fill
                                                                              │
@@ -20,13 +20,13 @@ from msgspec.structs import replace
 from cqs import ids
 from cqs.cache.interface import Entry, State, Window
 from cqs.cache.overflow import TOP_UP_LEASE_MS, Deferred, Notes, Overflow
-from cqs.coherence.activity import Activity
 from cqs.coherence.entries import to_entry
-from cqs.coherence.expiry import Expiry
-from cqs.coherence.fault_recorder import FaultRecorder
-from cqs.coherence.loading.windows import UNLIMITED, Windows, is_blocked
+from cqs.coherence.evidence.fault_recorder import FaultRecorder
+from cqs.coherence.queues.activity import Activity
+from cqs.coherence.retention.expiry import Expiry
 from cqs.coherence.sequence_order import Batch, sort_by_sequence
 from cqs.coherence.shared import Mechanism
+from cqs.coherence.state.windows import UNLIMITED, Windows, is_blocked
 from cqs.pool import Selection, tenant_of
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of

@@ -27,10 +27,10 @@ from msgspec.structs import replace
 from cqs import ids
 from cqs.cache.interface import Window
 from cqs.cache.overflow import CAPACITY_MIN, LOW_WATER, Overflow
-from cqs.coherence.expiry import Expiry
 from cqs.coherence.loading.loader import Load, Loader
-from cqs.coherence.loading.windows import Windows, is_blocked
+from cqs.coherence.retention.expiry import Expiry
 from cqs.coherence.shared import Mechanism
+from cqs.coherence.state.windows import Windows, is_blocked
 from cqs.errors import CacheUnavailable, CqsError
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of

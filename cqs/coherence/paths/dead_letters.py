@@ -15,9 +15,9 @@ from msgspec.structs import replace
 
 from cqs.cache.interface import Entry, Received
 from cqs.coherence.entries import Entries
-from cqs.coherence.expiry import Expiry
 from cqs.coherence.paths.transfer import Transfer
-from cqs.coherence.repeated_sends import RepeatedSends
+from cqs.coherence.retention.expiry import Expiry
+from cqs.coherence.retries.repeated_sends import RepeatedSends
 from cqs.coherence.shared import Mechanism
 from cqs.dead_letter_reason import Failure
 from cqs.message import Attribute, Message

@@ -16,13 +16,13 @@ import msgspec
 from cqs.audit.intent import Intent
 from cqs.coherence.datacenters.cross_dc import CrossDatacenter
 from cqs.coherence.entries import Entries
-from cqs.coherence.expiry import SKEW_MS_MAX
-from cqs.coherence.loading.epochs import Epochs
 from cqs.coherence.paths.write_path import STORED, WritePath
-from cqs.coherence.recovery.dirty_marks import DirtyMarks
-from cqs.coherence.recovery.dirty_set import DirtySet
-from cqs.coherence.recovery.originals import Originals
+from cqs.coherence.retention.expiry import SKEW_MS_MAX
+from cqs.coherence.retries.originals import Originals
 from cqs.coherence.shared import Mechanism
+from cqs.coherence.state.dirty_marks import DirtyMarks
+from cqs.coherence.state.dirty_set import DirtySet
+from cqs.coherence.state.epochs import Epochs
 from cqs.errors import OutcomeUnknown, ServiceUnavailable, StoreUnavailable, after_a_write
 from cqs.message import Message
 from cqs.queue import Queue

@@ -22,17 +22,17 @@ from functools import partial
 
 from cqs.audit.faults import STORE_OUTAGE
 from cqs.cache.interface import Outcome, State, Ticket
-from cqs.coherence.cache_updates import CacheUpdates
-from cqs.coherence.deadlines import Deadlines
 from cqs.coherence.entries import to_changed_lease
-from cqs.coherence.fault_recorder import FaultRecorder
-from cqs.coherence.intents import Intents
-from cqs.coherence.loading.epochs import UNKNOWN, Epochs
-from cqs.coherence.recovery.dirty_marks import DirtyMarks
+from cqs.coherence.evidence.fault_recorder import FaultRecorder
+from cqs.coherence.evidence.intents import Intents
+from cqs.coherence.loading.cache_updates import CacheUpdates
+from cqs.coherence.loading.deadlines import Deadlines
+from cqs.coherence.queues.registry_sync import RegistrySync
 from cqs.coherence.recovery.fallback import Fallback
-from cqs.coherence.recovery.fallback_leases import FallbackLeases
-from cqs.coherence.registry_sync import RegistrySync
 from cqs.coherence.shared import Mechanism
+from cqs.coherence.state.dirty_marks import DirtyMarks
+from cqs.coherence.state.epochs import UNKNOWN, Epochs
+from cqs.coherence.state.fallback_leases import FallbackLeases
 from cqs.errors import CacheUnavailable, OutcomeUnknown, ServiceUnavailable, StoreUnavailable
 from cqs.queue import Queue
 from cqs.receipt import Receipt

@@ -26,13 +26,13 @@ from functools import partial
 from cqs import ids
 from cqs.cache.interface import KeyClaim, Outcome, Residency, State, Ticket
 from cqs.coherence.entries import to_changed_lease, to_requeued_lease
-from cqs.coherence.idle import IdleQueues
 from cqs.coherence.loading.fill import Filler
 from cqs.coherence.paths.write_path import WritePath
 from cqs.coherence.recovery.fallback import Fallback
-from cqs.coherence.recovery.fallback_leases import FallbackLeases
-from cqs.coherence.recovery.originals import Originals
+from cqs.coherence.retries.originals import Originals
 from cqs.coherence.shared import LOAD_S_MAX, Mechanism
+from cqs.coherence.state.fallback_leases import FallbackLeases
+from cqs.coherence.state.idle import IdleQueues
 from cqs.errors import CacheUnavailable, OutcomeUnknown, ServiceUnavailable, StoreUnavailable, after_a_write
 from cqs.message import Message
 from cqs.pool import unpack_digest

@@ -39,13 +39,13 @@ from msgspec.structs import replace
 
 from cqs.audit.intent import Intent
 from cqs.cache.interface import TOMBSTONE_MS, Received, Taken, TakeRequest
-from cqs.coherence.cache_updates import CacheUpdates
-from cqs.coherence.intents import Intents
+from cqs.coherence.evidence.intents import Intents
+from cqs.coherence.loading.cache_updates import CacheUpdates
 from cqs.coherence.paths.read_path import ReadPath
 from cqs.coherence.recovery.suspect_cache import SuspectCache
 from cqs.coherence.recovery.without_cache import FromStore
-from cqs.coherence.releases import Releases
 from cqs.coherence.shared import Mechanism
+from cqs.coherence.state.releases import Releases
 from cqs.errors import CacheUnavailable, CqsError, OutcomeUnknown, StoreUnavailable, UnsupportedOperation
 from cqs.events import Write
 from cqs.queue import Queue

@@ -6,8 +6,9 @@ To take a message is to choose and hide it. Its lease records until when it is h
       ▲                                                                                                │
       └───────────────── release: the client is gone, or the store failed; not counted ◄───────────────┘
 
-An idle queue is known to be empty (`cqs.coherence.idle`). `cqs.coherence.recovery` has what happens when the cache is
-absent (`without_cache`), may have missed a change (`suspect_cache`), or is lost during a receive (`lost_leases`).
+An idle queue is known to be empty (`cqs.coherence.state.idle`). `cqs.coherence.recovery` has what happens when the
+cache is absent (`without_cache`), may have missed a change (`suspect_cache`), or is lost during a receive
+(`lost_leases`).
 """
 
 from __future__ import annotations
@@ -19,22 +20,22 @@ from functools import partial
 import msgspec
 
 from cqs.cache.interface import Received, Residency, Taken, TakeRequest
-from cqs.coherence.cache_updates import CacheUpdates
-from cqs.coherence.deadlines import Deadlines
 from cqs.coherence.entries import to_leases
-from cqs.coherence.expiry import Expiry
-from cqs.coherence.idle import IdleQueues
-from cqs.coherence.late_receives import LATE_S, LateReceives
+from cqs.coherence.loading.cache_updates import CacheUpdates
+from cqs.coherence.loading.deadlines import Deadlines
 from cqs.coherence.loading.fill import Filler
-from cqs.coherence.loading.read_ahead import ReadAhead
 from cqs.coherence.loading.top_up import TopUps
-from cqs.coherence.recovery.dirty_marks import DirtyMarks
+from cqs.coherence.paths.read_ahead import ReadAhead
+from cqs.coherence.recovery.late_receives import LATE_S, LateReceives
 from cqs.coherence.recovery.lost_leases import LostLeases
 from cqs.coherence.recovery.suspect_cache import SuspectCache
 from cqs.coherence.recovery.without_cache import FromStore, WithoutCache
-from cqs.coherence.releases import Releases
-from cqs.coherence.repeated_sends import RepeatedSends
+from cqs.coherence.retention.expiry import Expiry
+from cqs.coherence.retries.repeated_sends import RepeatedSends
 from cqs.coherence.shared import Mechanism
+from cqs.coherence.state.dirty_marks import DirtyMarks
+from cqs.coherence.state.idle import IdleQueues
+from cqs.coherence.state.releases import Releases
 from cqs.errors import CacheUnavailable, OutcomeUnknown, ServiceUnavailable, StoreUnavailable
 from cqs.invocation import Invocation
 from cqs.pool import Pool
@@ -120,7 +121,7 @@ class ReadPath(Mechanism):
         return msgspec.structs.replace(taken, received=wanted)
 
     async def release(self, queue: Queue, taken: list[Received], attempt_id: str) -> None:
-        """Undoes a receive that does not deliver these messages (`cqs.coherence.releases`)."""
+        """Undoes a receive that does not deliver these messages (`cqs.coherence.state.releases`)."""
         await self.releases.release(queue, taken, attempt_id)
 
     async def forget_takes(self, queue: Queue, invocations: list[Invocation]) -> None:

@@ -17,11 +17,11 @@ from dataclasses import dataclass
 from typing import TypeVar
 
 from cqs.cache.interface import TakeRequest
-from cqs.coherence.idle import IdleQueues
-from cqs.coherence.recovery.dirty_marks import DirtyMarks
-from cqs.coherence.recovery.dirty_set import DirtySet
-from cqs.coherence.registry_sync import RegistrySync
+from cqs.coherence.queues.registry_sync import RegistrySync
 from cqs.coherence.shared import Mechanism
+from cqs.coherence.state.dirty_marks import DirtyMarks
+from cqs.coherence.state.dirty_set import DirtySet
+from cqs.coherence.state.idle import IdleQueues
 from cqs.errors import CacheUnavailable, CqsError, QueueDoesNotExist, ServiceUnavailable, SqsError
 from cqs.layout import find_number
 from cqs.queue import Queue

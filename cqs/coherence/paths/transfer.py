@@ -33,19 +33,19 @@ import msgspec
 
 from cqs.audit.intent import Intent
 from cqs.cache.interface import Entry, Outcome, Received, Residency, State, Taken, TakeRequest, Ticket
-from cqs.coherence.activity import Activity
-from cqs.coherence.cache_updates import CacheUpdates
 from cqs.coherence.entries import Entries
-from cqs.coherence.expiry import Expiry
-from cqs.coherence.idle import IdleQueues
-from cqs.coherence.intents import Intents
-from cqs.coherence.loading.epochs import Epochs, ObservedEpoch
+from cqs.coherence.evidence.intents import Intents
+from cqs.coherence.evidence.missing import MissingMessages
+from cqs.coherence.loading.cache_updates import CacheUpdates
 from cqs.coherence.loading.fill import Filler
-from cqs.coherence.missing import MissingMessages
 from cqs.coherence.paths import pop_path
 from cqs.coherence.paths.shard_router import split_by_shard
-from cqs.coherence.registry_sync import RegistrySync
+from cqs.coherence.queues.activity import Activity
+from cqs.coherence.queues.registry_sync import RegistrySync
+from cqs.coherence.retention.expiry import Expiry
 from cqs.coherence.shared import Mechanism
+from cqs.coherence.state.epochs import Epochs, ObservedEpoch
+from cqs.coherence.state.idle import IdleQueues
 from cqs.errors import CacheUnavailable, OutcomeUnknown, QueueDoesNotExist
 from cqs.message import Message
 from cqs.queue import Queue

@@ -23,18 +23,18 @@ from typing import cast
 from cqs.audit.intent import Intent
 from cqs.cache.interface import Entry
 from cqs.cache.sends import Stage
-from cqs.coherence.activity import Activity
-from cqs.coherence.cache_updates import CacheUpdates
 from cqs.coherence.entries import Entries
-from cqs.coherence.idle import IdleQueues
-from cqs.coherence.intents import Intents
-from cqs.coherence.loading.epochs import UNKNOWN, Epochs, ObservedEpoch
-from cqs.coherence.paths.send_attempts import SendAttempts
-from cqs.coherence.recovery.dirty_marks import DirtyMarks
-from cqs.coherence.recovery.dirty_set import DirtySet
-from cqs.coherence.registry_sync import RegistrySync
-from cqs.coherence.repeated_sends import RepeatedSends
+from cqs.coherence.evidence.intents import Intents
+from cqs.coherence.loading.cache_updates import CacheUpdates
+from cqs.coherence.queues.activity import Activity
+from cqs.coherence.queues.registry_sync import RegistrySync
+from cqs.coherence.retries.repeated_sends import RepeatedSends
+from cqs.coherence.retries.send_attempts import SendAttempts
 from cqs.coherence.shared import Mechanism
+from cqs.coherence.state.dirty_marks import DirtyMarks
+from cqs.coherence.state.dirty_set import DirtySet
+from cqs.coherence.state.epochs import UNKNOWN, Epochs, ObservedEpoch
+from cqs.coherence.state.idle import IdleQueues
 from cqs.errors import CqsError, OutcomeUnknown, StoreUnavailable, after_a_write
 from cqs.events import Write
 from cqs.features import RECENT_SENDS
@@ -99,8 +99,8 @@ class WritePath(Mechanism):
             await self.publish(parts, epochs, await self.append_to_store(parts))
 
     async def _append_recorded(self, queue: Queue, messages: Sequence[Message], epoch: ObservedEpoch) -> None:
-        """Appends messages, and records them for their calls' retries (`cqs.coherence.repeated_sends`). A failure is
-        recorded too, so that its retry is not answered from an earlier call with the same id."""
+        """Appends messages, and records them for their calls' retries (`cqs.coherence.retries.repeated_sends`). A
+        failure is recorded too, so that its retry is not answered from an earlier call with the same id."""
         try:
             opened = await self.append_to_store([(queue, messages)])
         except CqsError:
@@ -168,8 +168,8 @@ class WritePath(Mechanism):
 
     def _may_be_purged(self, queue: Queue, is_ready: bool) -> bool:
         """Returns whether a send must read its queue again, since this node's view does not rule a purge out
-        (`cqs.coherence.registry_sync`). A shard that is not ready is a sign of one too, since a node from before 0.8.0
-        may drop the shard in place of waiting. Without such nodes, an unreachable cache causes no reads."""
+        (`cqs.coherence.queues.registry_sync`). A shard that is not ready is a sign of one too, since a node from before
+        0.8.0 may drop the shard in place of waiting. Without such nodes, an unreachable cache causes no reads."""
         if self.registry_sync.may_be_retired(queue):
             return True
         return not is_ready and (

@@ -1,1 +1,1 @@
-"""Serves from the store while the cache has failed, records what the cache missed, and corrects it afterwards."""
+"""Serves from the store while the cache has failed, and corrects the cache afterwards."""

@@ -62,14 +62,14 @@ from msgspec.structs import replace
 
 from cqs.cache.interface import Entry, Outcome, Received, Residency, State, TakeRequest, Ticket
 from cqs.coherence.entries import to_leases, to_released_lease
-from cqs.coherence.fault_recorder import FaultRecorder
-from cqs.coherence.loading.epochs import Epochs, ObservedEpoch
+from cqs.coherence.evidence.fault_recorder import FaultRecorder
 from cqs.coherence.recovery import consistency_hint
 from cqs.coherence.recovery.consistency_hint import Hints
-from cqs.coherence.recovery.dirty_marks import DirtyMarks
-from cqs.coherence.recovery.fallback_leases import FallbackLeases
 from cqs.coherence.recovery.pages import Page, Pages
 from cqs.coherence.shared import Mechanism
+from cqs.coherence.state.dirty_marks import DirtyMarks
+from cqs.coherence.state.epochs import Epochs, ObservedEpoch
+from cqs.coherence.state.fallback_leases import FallbackLeases
 from cqs.errors import CacheUnavailable
 from cqs.features import ROW_OWNERS
 from cqs.queue import Queue

@@ -25,10 +25,10 @@ import structlog
 
 from cqs.cluster.membership import NODE_TTL_MS
 from cqs.coherence.loading.fill import Filler
-from cqs.coherence.recovery.dirty_marks import DirtyMarks
-from cqs.coherence.recovery.dirty_set import DirtySet
 from cqs.coherence.recovery.repair import Repair
 from cqs.coherence.shared import Mechanism
+from cqs.coherence.state.dirty_marks import DirtyMarks
+from cqs.coherence.state.dirty_set import DirtySet
 from cqs.errors import CacheUnavailable
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of

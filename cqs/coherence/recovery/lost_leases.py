@@ -14,8 +14,8 @@ from cqs import limits
 from cqs.cache.interface import Outcome, Received, Residency
 from cqs.coherence.entries import to_released_lease
 from cqs.coherence.loading.fill import Filler
-from cqs.coherence.releases import Releases
 from cqs.coherence.shared import Mechanism
+from cqs.coherence.state.releases import Releases
 from cqs.errors import CacheUnavailable, OutcomeUnknown, ServiceUnavailable, StoreUnavailable
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of

@@ -30,8 +30,8 @@ from cachetools import LRUCache, TTLCache
 
 from cqs import ids
 from cqs.coherence.recovery import consistency_hint
-from cqs.coherence.recovery.fallback_leases import FallbackLeases
 from cqs.coherence.shared import Mechanism
+from cqs.coherence.state.fallback_leases import FallbackLeases
 from cqs.pool import tenant_of
 from cqs.queue import Queue
 from cqs.sharding.rendezvous import Ring

@@ -27,13 +27,13 @@ import structlog
 
 from cqs.cache.interface import Entry, Outcome, Residency, State, Ticket
 from cqs.coherence.entries import Entries
-from cqs.coherence.loading.epochs import Epochs, ObservedEpoch
-from cqs.coherence.loading.windows import Windows
-from cqs.coherence.missing import MissingMessages
-from cqs.coherence.recovery.dirty_marks import DirtyMarks
-from cqs.coherence.recovery.dirty_set import DirtySet
-from cqs.coherence.recovery.fallback_leases import FallbackLeases
+from cqs.coherence.evidence.missing import MissingMessages
 from cqs.coherence.shared import Mechanism
+from cqs.coherence.state.dirty_marks import DirtyMarks
+from cqs.coherence.state.dirty_set import DirtySet
+from cqs.coherence.state.epochs import Epochs, ObservedEpoch
+from cqs.coherence.state.fallback_leases import FallbackLeases
+from cqs.coherence.state.windows import Windows
 from cqs.errors import CacheUnavailable
 from cqs.queue import Queue
 from cqs.sharding.shard import Shard, shard_of

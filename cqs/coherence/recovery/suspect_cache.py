@@ -8,14 +8,14 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from cqs.cache.interface import Entry, Received, State
-from cqs.coherence.cache_updates import CacheUpdates
 from cqs.coherence.entries import to_entry, to_state
-from cqs.coherence.recovery.dirty_marks import LINGER_S, DirtyMarks
-from cqs.coherence.recovery.fallback_leases import FallbackLeases
+from cqs.coherence.loading.cache_updates import CacheUpdates
+from cqs.coherence.queues.registry_sync import RegistrySync
 from cqs.coherence.recovery.lost_leases import LostLeases
-from cqs.coherence.registry_sync import RegistrySync
-from cqs.coherence.releases import Releases
 from cqs.coherence.shared import Mechanism
+from cqs.coherence.state.dirty_marks import LINGER_S, DirtyMarks
+from cqs.coherence.state.fallback_leases import FallbackLeases
+from cqs.coherence.state.releases import Releases
 from cqs.errors import CacheUnavailable, CqsError, ServiceUnavailable
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of

@@ -8,7 +8,7 @@ a set of queues once. A queue is marked if a node has lately recorded a send to 
 It looks twice, because between append and put every message is briefly in the store only. The last read prevents the
 return of a message deleted meanwhile (a removal also leaves a tombstone).
 
-    a pass           the marked queues (`cqs.coherence.activity`), every PASS_MS
+    a pass           the marked queues (`cqs.coherence.queues.activity`), every PASS_MS
     a full pass      the other queues, slowly, for what no mark tells of
     the cold pass    all queues, quickly, by the node that made a cold start: nobody knows which hold messages
 
@@ -43,13 +43,13 @@ from cachetools import TTLCache
 
 from cqs import ids
 from cqs.cache.interface import Residency, ShardSummary
-from cqs.coherence.activity import Activity
 from cqs.coherence.entries import Entries
-from cqs.coherence.expiry import Expiry
 from cqs.coherence.loading.fill import Filler
-from cqs.coherence.recovery.dirty_set import DirtySet
+from cqs.coherence.queues.activity import Activity
 from cqs.coherence.recovery.repair import Repair
+from cqs.coherence.retention.expiry import Expiry
 from cqs.coherence.shared import Mechanism
+from cqs.coherence.state.dirty_set import DirtySet
 from cqs.metrics.declarations import SWEEP_FOUND
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of

@@ -2,7 +2,7 @@
 
 While a shard is absent or being filled, the store serves (`cqs.coherence.recovery.fallback`). While it is dirty (has
 missed a change) or unreachable from this node, the store serves once the other nodes know, and nothing is delivered
-until then (`cqs.coherence.recovery.dirty_marks`). A take from the store makes many reads, so a shard has one at a time,
+until then (`cqs.coherence.state.dirty_marks`). A take from the store makes many reads, so a shard has one at a time,
 and the receives that arrive meanwhile share the next.
 
 The store knows neither the order of a FIFO queue nor the limits of a pool. A pair's cache is never out of reach, so on
@@ -19,11 +19,11 @@ import msgspec
 
 from cqs.cache.interface import Received, Taken, TakeRequest
 from cqs.coherence.loading.fill import Filler
-from cqs.coherence.recovery.dirty_marks import DirtyMarks
+from cqs.coherence.queues.registry_sync import RegistrySync
 from cqs.coherence.recovery.fallback import Fallback
-from cqs.coherence.registry_sync import RegistrySync
-from cqs.coherence.repeated_sends import RepeatedSends
+from cqs.coherence.retries.repeated_sends import RepeatedSends
 from cqs.coherence.shared import Mechanism
+from cqs.coherence.state.dirty_marks import DirtyMarks
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
 from cqs.util.coalescer import SerialCoalescer

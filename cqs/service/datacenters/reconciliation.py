@@ -31,7 +31,7 @@ from msgspec.structs import replace
 
 from cqs import ids
 from cqs.audit.faults import PARTITION
-from cqs.coherence.registry_sync import SYNC_MS
+from cqs.coherence.queues.registry_sync import SYNC_MS
 from cqs.coherence.sequence_order import Batch, sort_by_sequence
 from cqs.errors import (
     InvalidAttributeValue,

@@ -256,7 +256,7 @@ CREATE TABLE IF NOT EXISTS homes (
 --
 -- Activity marks say the same in advance: the cache may lack a message of this queue. They have a partition for each
 -- five minutes, 'active in <period>' in place of a data centre, with one row per queue that ends by TTL when nobody
--- reads the partition any more (cqs/coherence/activity.py).
+-- reads the partition any more (cqs/coherence/queues/activity.py).
 CREATE TABLE IF NOT EXISTS dirty_marks (
     datacenter text,
     queue_id bigint,

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from cqs.audit.intent import Intent
-from cqs.coherence.settling import Settler
+from cqs.coherence.evidence.settling import Settler
 from cqs.events import Found, Write
 from cqs.store.cassandra.backend import CassandraBackend
 from cqs.store.interface import LATE_MS_MAX

@@ -10,7 +10,7 @@ import pytest
 
 from cqs.cluster.membership import NODE_TTL_MS
 from cqs.cluster.roster import DIGEST_TTL_MS, READERS, _compute_digest
-from cqs.coherence.activity import POLL_S
+from cqs.coherence.queues.activity import POLL_S
 from cqs.node import statistics
 from cqs.service.shards.status import read_reports
 from cqs.sharding.load import Report

@@ -5,8 +5,8 @@ from unittest import mock
 
 import pytest
 
-from cqs.coherence.recovery.dirty_marks import FRESH_S
-from cqs.coherence.registry_sync import SYNC_MS
+from cqs.coherence.queues.registry_sync import SYNC_MS
+from cqs.coherence.state.dirty_marks import FRESH_S
 from cqs.errors import StoreUnavailable
 from cqs.service.delete import delete
 from tests.cluster import PLACE, two_nodes, waits_for_marks

@@ -4,7 +4,7 @@ from unittest.mock import Mock, call
 
 import pytest
 
-from cqs.coherence.intents import SLOW_MS, Intents
+from cqs.coherence.evidence.intents import SLOW_MS, Intents
 from cqs.events import Found, Write
 from tests.engine import make_bench
 

@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from cqs.cluster.membership import NODE_TTL_MS
-from cqs.coherence.registry_sync import EXPECTED_S
+from cqs.coherence.queues.registry_sync import EXPECTED_S
 from cqs.errors import OutcomeUnknown, QueueDoesNotExist, ServiceUnavailable, StoreUnavailable
 from cqs.features import NAMES
 from cqs.message import Attribute

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from cqs.coherence.recovery.dirty_marks import FRESH_S
+from cqs.coherence.state.dirty_marks import FRESH_S
 from cqs.errors import CacheUnavailable, ServiceUnavailable
 from cqs.service.delete import delete
 from cqs.service.receive import ReceiveRequest, receive

@@ -7,7 +7,7 @@ import asyncio
 
 import pytest
 
-from cqs.coherence.recovery.dirty_marks import FRESH_S
+from cqs.coherence.state.dirty_marks import FRESH_S
 from cqs.errors import OutcomeUnknown, QueueDoesNotExist, StoreUnavailable
 from cqs.queue import Queue
 from cqs.service import queues

@@ -9,7 +9,7 @@ from unittest import mock
 import pytest
 
 from cqs.cache.interface import Residency
-from cqs.coherence.recovery.dirty_marks import FRESH_S, LINGER_S
+from cqs.coherence.state.dirty_marks import FRESH_S, LINGER_S
 from cqs.errors import CacheUnavailable, OutcomeUnknown, ServiceUnavailable, StoreUnavailable
 from cqs.queue import Queue
 from cqs.service import queues, revisibility

@@ -181,7 +181,7 @@ async def test_what_a_mover_that_was_killed_had_moved_is_not_handed_out_from_its
 ) -> None:
     town, a, b, orders, dead = await with_dead_letters("one", "two")
     handle = await move_tasks.start(a.engine, dead.arn, orders.arn, 1)
-    await kill_mover(town, a, handle, "cqs.coherence.cache_updates.CacheUpdates.remove", monkeypatch)
+    await kill_mover(town, a, handle, "cqs.coherence.loading.cache_updates.CacheUpdates.remove", monkeypatch)
     await town.wait_for(carry_out(b), "b", is_working=False)
     town.clock.advance_ms(LEASE_MS)
     await town.beat()

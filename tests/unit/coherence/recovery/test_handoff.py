@@ -6,8 +6,8 @@ import pytest
 
 from cqs.cluster.leadership import LEASE_MS
 from cqs.cluster.membership import NODE_TTL_MS
-from cqs.coherence.recovery import dirty_set
 from cqs.coherence.recovery.handoff import DROP, DROPPED, REPAIR, REPAIRED
+from cqs.coherence.state import dirty_set
 from cqs.errors import CacheUnavailable, OutcomeUnknown, StoreUnavailable
 from cqs.queue import Queue
 from cqs.service.send import MessageInput, send

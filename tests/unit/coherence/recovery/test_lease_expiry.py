@@ -9,7 +9,7 @@ from unittest import mock
 import pytest
 
 from cqs.cache.interface import TakeRequest
-from cqs.coherence.recovery import fallback_leases
+from cqs.coherence.state import fallback_leases
 from cqs.metrics import declarations
 from cqs.node import statistics
 from cqs.service import queues

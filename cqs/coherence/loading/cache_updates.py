@@ -1,0 +1,96 @@
+"""Brings the cache up to date after a write to the store. If the cache does not confirm a change, the message is
+recorded as dirty, and repaired later."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from cqs.cache.interface import Entry, Received, Residency, State
+from cqs.coherence.evidence.missing import MissingMessages
+from cqs.coherence.loading.fill import Filler
+from cqs.coherence.shared import Mechanism
+from cqs.coherence.state.dirty_marks import DirtyMarks
+from cqs.coherence.state.epochs import Epochs, ObservedEpoch
+from cqs.coherence.state.fallback_leases import FallbackLeases
+from cqs.coherence.state.idle import IdleQueues
+from cqs.errors import CacheUnavailable, OutcomeUnknown, StoreUnavailable
+from cqs.queue import Queue
+from cqs.sharding.shard import shard_of
+
+
+@dataclass(eq=False)
+class CacheUpdates(Mechanism):
+    """Applies stored sends and deletes to the cache, and wakes the receives that wait for them."""
+
+    epochs: Epochs
+    marks: DirtyMarks
+    filler: Filler
+    fallback_leases: FallbackLeases
+    idle: IdleQueues
+    missing: MissingMessages
+
+    async def put(
+        self, queue: Queue, entries: Sequence[Entry], epoch: ObservedEpoch, *, is_repeat: bool = False
+    ) -> bool:
+        """Adds stored messages to their shard, or starts loading an absent shard. `epoch` identifies the cached shard
+        as it was before the store was written or read. Never raises. Returns False if the shard was not ready or did
+        not confirm, so another node may have purged or deleted the queue."""
+        if not entries:
+            return True
+        try:
+            residency = await self.epochs.put_fenced(queue, entries, epoch, is_repeat)
+        except (CacheUnavailable, StoreUnavailable, OutcomeUnknown):
+            self.idle.mark_written(shard_of(queue))
+            await self.marks.record_unconfirmed(shard_of(queue), [entry.address for entry in entries])
+            return False
+        finally:
+            if queue.layout is not None:
+                self.waiters.ready_shards.add(queue)
+            self.waiters.wake(queue.uid, len(entries), queue.shard)
+        if residency is Residency.ABSENT:
+            self.idle.mark_written(shard_of(queue))
+            self.filler.start(queue)
+        return residency is Residency.READY
+
+    async def remove(self, queue: Queue, addresses: Sequence[int]) -> int | None:
+        """Removes messages that the store no longer has from their shard. Never raises. Returns how many the shard had,
+        or None if it did not confirm."""
+        if not addresses:
+            return 0
+        shard = shard_of(queue)
+        removed: int | None = None
+        try:
+            removed = await self.cache.remove(shard, addresses)
+        except CacheUnavailable:
+            await self.marks.record_unconfirmed(shard, addresses, is_deleted=True)
+        finally:
+            if queue.settings.is_fifo or (queue.pool is not None and queue.pool.may_block):
+                self.waiters.wake(queue.uid, len(addresses), queue.shard)
+        self.fallback_leases.discard(shard, addresses)
+        return removed
+
+    async def remove_taken(self, queue: Queue, gone: Sequence[Received]) -> None:
+        """Removes messages that the caller has taken, and then not found in the store. Never raises. A message that is
+        in flight under another lease is left to its holder. That may be a pop (a receive that deletes first), which
+        delivers a message only if it removes it from the cache itself:
+
+            this receive                 cache                      a pop                   without the lookup
+            ────────────                 ─────                      ─────                   ──────────────────
+            takes m: lease 5 ──────────► dropped, filled ─────────► takes m: lease 6
+            the store has no m                                      store.delete(m) ══ done
+            m has lease 6: left                                     removes m: delivers it  m is lost
+        """
+        numbers = {one.address: one.receive_number for one in gone}
+        self.missing.report(queue, list(numbers))
+        cached = await self.look_up(queue, list(numbers)) if gone else ()
+        held = {one.address: one.receive_number for one in cached if one and one.state is State.IN_FLIGHT}
+        await self.remove(queue, [address for address, own in numbers.items() if held.get(address, own) == own])
+
+    async def look_up(self, queue: Queue, addresses: Sequence[int]) -> Sequence[Entry | None]:
+        """Returns the cache's entry of each message, or None for one that it lacks. An unreachable cache knows none of
+        them."""
+        try:
+            return await self.cache.lookup(shard_of(queue), addresses)
+        except CacheUnavailable:
+            return [None] * len(addresses)

@@ -1,0 +1,285 @@
+"""Removes messages past their retention from the store: deletes them or, with the tag `cqs:expired`, moves them to the
+dead-letter queue. Nothing else removes a message for its age. Deletion is permanent, so no single clock decides it:
+
+    a node whose clock jumped ahead       fills a shard: every message looks too old ┐
+    a Redis whose clock jumped ahead      drops every message that is requested      ┴─► and the store still has them
+
+The earlier of this node's clock and the store's decides, with a tolerance of SKEW_MS_MAX for messages dropped by a
+cache. A message expired by neither clock is put back into the cache; one expired by only one of them is left to the
+next fill or sweep. A standalone node takes its second clock from `cqs.coherence.retention.clock_guard`.
+
+While that clock disagrees, or the dead-letter queue is missing, messages are held: they are in the store, and in no
+cache. Only their shard is remembered. When the reason ends, the sweep finds them, or on a standalone node a refill.
+After the clock has jumped ahead, messages sent since are not held, because their age is right either way. A queue that
+dead-letters expired messages loses none, so it holds only those whose retention ended during the jump.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import islice
+from typing import NamedTuple
+
+import structlog
+
+from cqs import ids
+from cqs.audit.intent import Intent
+from cqs.cluster.membership import AHEAD_MS_MAX
+from cqs.coherence.entries import Entries
+from cqs.coherence.evidence.intents import Intents
+from cqs.coherence.evidence.missing import MissingMessages
+from cqs.coherence.queues.registry_sync import RegistrySync
+from cqs.coherence.retention.clock_guard import HOLD_MS, ClockGuard
+from cqs.coherence.retention.expiry_log import ExpiryLog
+from cqs.coherence.shared import Mechanism
+from cqs.coherence.state.dirty_marks import DirtyMarks
+from cqs.dead_letter_reason import Failure
+from cqs.errors import CqsError
+from cqs.events import Write
+from cqs.queue import Queue
+from cqs.sharding.shard import shard_of
+from cqs.store.damage import Damaged
+from cqs.store.interface import Stored
+from cqs.util.failures import Work, isolate, report_progress
+from cqs.util.loops import Loop
+
+DELETED_AT_ONCE = 500
+PENDING_MAX = 100_000
+RETRY_MS = 10_000
+SKEW_MS_MAX = 2 * AHEAD_MS_MAX
+"""The most that two acceptable clocks may differ by."""
+CHECK_S = 1.0
+MOVE_LEASE_MS = 30_000
+REASON = "the retention period ended"
+_log = structlog.get_logger("cqs.expiry")
+_WORK = Work("expiry", "Expired messages are not removed.")
+
+
+class _Hold(NamedTuple):
+    """The circumstances under which messages of a shard were held."""
+
+    retention_ms: int
+    ahead_ms: int
+    lacks_target: bool
+
+
+@dataclass(eq=False)
+class Expiry(Mechanism):
+    """Deletes or dead-letters the messages whose retention has ended. Works in the background, one batch at a time, so
+    that a million messages expiring at once delay no send."""
+
+    intents: Intents
+    missing: MissingMessages
+    marks: DirtyMarks
+    registry_sync: RegistrySync
+    entries: Entries
+    guard: ClockGuard
+    is_tag_on: bool
+    move: Callable[[Queue, Queue, Mapping[int, Failure]], Awaitable[None]]
+    """Moves stored messages from a queue to its dead-letter queue, each with its reason."""
+    reload: Callable[[Queue], Awaitable[None]]
+    """Brings stored messages that a shard lacks back into the cache."""
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        self.pending: dict[int, tuple[Queue, dict[int, None]]] = {}
+        """The addresses to remove, by storage id, in order. In memory only: a fill or sweep finds what is lost."""
+        self._failed_ms: int | None = None
+        self._held: dict[int, _Hold] = {}
+        self._removing = asyncio.Lock()
+        self._expiry_log = ExpiryLog(self.clock)
+
+    def is_dead_lettering(self, queue: Queue) -> bool:
+        return self.is_tag_on and queue.dead_letters_expired
+
+    def may_hold(self, queue: Queue) -> bool:
+        """Returns whether the queue's messages that have expired by `read_earlier_clock_ms` may yet be wanted."""
+        return self.is_dead_lettering(queue) or self.guard.read().ahead_ms > 0 or queue.storage_id in self._held
+
+    async def read_earlier_clock_ms(self) -> int:
+        """Returns the earlier of this node's clock and the store's. Raises StoreUnavailable."""
+        return self.clock.now_ms() if self.cluster.is_standalone else min(await self._read_clocks_ms())
+
+    async def _read_clocks_ms(self) -> tuple[int, int]:
+        if self.cluster.is_standalone:
+            state = self.guard.read()
+            return state.now_ms, state.now_ms - state.ahead_ms
+        return self.clock.now_ms(), await self.cluster.coordination.now_ms()
+
+    def schedule(self, queue: Queue, addresses: Sequence[int]) -> None:
+        """Starts removing messages that the cache dropped, or a fill or sweep found expired."""
+        if addresses:
+            self.pending.setdefault(queue.storage_id, (queue, {}))[1].update(dict.fromkeys(addresses))
+            self.background.start_in_turn(_WORK, "delete_expired", self.remove_pending)
+
+    def is_behind(self, queue: Queue) -> bool:
+        """Returns whether so many of its messages wait to be deleted that nobody should look for more."""
+        return len(self.pending.get(queue.storage_id, (queue, ()))[1]) >= PENDING_MAX
+
+    def retry(self) -> None:
+        """Resumes deleting if the last failure is RETRY_MS ago, or the clock was set back. Cheap; call it often."""
+        if self._failed_ms is not None and not 0 <= self.clock.now_ms() - self._failed_ms < RETRY_MS:
+            self._failed_ms = None
+            self.background.start_in_turn(_WORK, "delete_expired", self.remove_pending)
+
+    def build_loop(self) -> Loop:
+        effect = "Expired messages that were held back stay where they are."
+        return Loop("held messages", effect, self.check, CHECK_S, self.clock, on_stop=self._expiry_log.flush)
+
+    async def check(self) -> None:
+        """Logs what has expired, and reloads the shards with held messages whose reason for being held has changed. If
+        that fails, they stay held."""
+        self._expiry_log.flush_if_due()
+        for storage_id, hold in list(self._held.items()):
+            queue = self.registry.of_storage(storage_id)
+            if queue is None:
+                del self._held[storage_id]
+                continue
+            with isolate(storage_id):
+                if hold != self._build_hold(queue):
+                    del self._held[storage_id]
+                    try:
+                        await self.reload(queue)
+                    except Exception:
+                        self._held[storage_id] = hold
+                        raise
+
+    def list_troubles(self) -> list[str]:
+        """Returns why messages are held, as sentences."""
+        troubles = []
+        if ahead_ms := max([hold.ahead_ms for hold in self._held.values()], default=0):
+            state = self.guard.read()
+            left_min = max(0, math.ceil((state.jumped_ms + HOLD_MS - state.now_ms) / 60_000))
+            troubles.append(
+                f"The clock may be {ahead_ms // 1_000} s ahead. Messages that expired by it are kept for another "
+                f"{left_min} min, and return if it is set back."
+            )
+        if any(hold.lacks_target for hold in self._held.values()):
+            troubles.append(
+                "Expired messages wait because a dead-letter queue is missing. The log names their queue: "
+                "create its dead-letter queue, or change its RedrivePolicy."
+            )
+        return troubles
+
+    async def remove_pending(self) -> None:
+        """Removes the scheduled messages from the store. Queues take turns batch by batch, so that a slow or failing
+        one holds up no other. What is left over waits for `retry`."""
+        async with self._removing:
+            postponed: set[int] = set()
+            while (storage_id := next((one for one in self.pending if one not in postponed), None)) is not None:
+                report_progress()
+                queue, addresses = self.pending[storage_id]
+                batch, is_done = list(islice(addresses, DELETED_AT_ONCE)), False
+                for address in batch:
+                    del addresses[address]
+                try:
+                    is_done = await self._remove(queue, batch)
+                finally:
+                    del self.pending[storage_id]
+                    if not is_done:
+                        addresses, self._failed_ms = dict.fromkeys(batch) | addresses, self.clock.now_ms()
+                        postponed.add(storage_id)
+                    if addresses:
+                        self.pending[storage_id] = queue, addresses
+
+    async def _remove(self, known: Queue, addresses: Sequence[int]) -> bool:
+        """Deletes, dead-letters or holds one batch. It goes by the queue as it is stored: another node may just have
+        tagged it, or lengthened its retention. Idempotent. Returns False if it must be repeated later."""
+        if self.cluster.membership.exclusion.refusal:
+            return False
+        await self.registry_sync.read_current(known.key)
+        queue = self.registry.of_storage(known.storage_id)
+        if queue is None or not (addresses := await self.missing.exclude(queue, addresses)):
+            return True
+        if not (expired := await self._filter_expired(queue, addresses)):
+            return True
+        if not self.is_dead_lettering(queue):
+            if await self._is_agreed(queue):
+                await self.delete(queue, expired)
+            return True
+        target_arn = queue.settings.redrive.target_arn if queue.settings.redrive else "no RedrivePolicy"
+        await self.registry_sync.load_by_arn(target_arn)
+        if target := self.registry.dead_letter_queue(queue):
+            return await self._move_alone(queue, target, expired)
+        if queue.storage_id not in self._held:
+            _log.error("dead_letter_queue_missing", queue=queue.name, target=target_arn)
+            self._held[queue.storage_id] = self._build_hold(queue)
+        return True
+
+    async def _is_agreed(self, queue: Queue) -> bool:
+        """Returns whether no other data centre may have given the queue a longer retention, or the tag. If one may, the
+        sweep finds the messages again."""
+        if (store := self.cluster.global_store) is None:
+            return True
+        try:
+            is_reconciled = all(change.is_shared for change in await store.list_changes(queue.key))
+            return is_reconciled and await store.find(queue.key) == queue.with_shard(0)
+        except CqsError:
+            return False
+
+    async def _filter_expired(self, queue: Queue, addresses: Sequence[int]) -> list[int]:
+        """Returns the addresses of the messages that may be removed for their age. The address shows a message's age,
+        but a moved message may be older, so messages with recent addresses are read."""
+        clocks_ms, kept_ms = await self._read_clocks_ms(), queue.settings.retention_ms - SKEW_MS_MAX
+        oldest_ms, recent_ms = min(clocks_ms) - kept_ms, max(clocks_ms) - kept_ms
+        expired = [address for address in addresses if ids.ms_of(address) <= oldest_ms]
+        recent = [address for address in addresses if ids.ms_of(address) > oldest_ms]
+        if recent:
+            stored = await self.store.describe(queue, recent)
+            expired += [message.address for message in stored if message.sent_ms <= oldest_ms]
+            if self.cluster.is_standalone:
+                expired += self._hold(queue, [one for one in stored if oldest_ms < one.sent_ms <= recent_ms])
+            early = [message.address for message in stored if message.sent_ms > recent_ms]
+            if early:
+                _log.warning("expired_too_early", queue=queue.name, count=len(early), hint="a clock may be wrong")
+                await self.marks.record_unconfirmed(shard_of(queue), early)
+        return expired
+
+    def _hold(self, queue: Queue, doubted: Sequence[Stored]) -> list[int]:
+        """Holds messages that are too old only with the doubted jump. Returns those that are not held."""
+        first_ms = self.guard.read().jumped_ms - self.is_dead_lettering(queue) * queue.settings.retention_ms
+        expired = [message.address for message in doubted if message.sent_ms >= first_ms]
+        if len(expired) < len(doubted):
+            self._held.setdefault(queue.storage_id, self._build_hold(queue))
+        return expired
+
+    def _build_hold(self, queue: Queue) -> _Hold:
+        lacks_target = self.is_dead_lettering(queue) and self.registry.dead_letter_queue(queue) is None
+        return _Hold(queue.settings.retention_ms, self.guard.read().ahead_ms, lacks_target)
+
+    async def _move_alone(self, queue: Queue, target: Queue, addresses: Sequence[int]) -> bool:
+        """Moves under a lease on the shard's expiry; False if another node has it. Without the lease:
+
+        node A: the cache drops m ──► m is stored ──► copies it ──► deletes it
+        node B: the sweep finds m ─────► m is stored ──► copies it: two dead letters, and so for a whole backlog
+        """
+        coordination = self.cluster.coordination
+        name, holder = f"expiry {queue.storage_id}", self.cluster.membership.me.incarnation
+        if not await coordination.lead(name, holder, MOVE_LEASE_MS):
+            return False
+        try:
+            if queue.settings.is_fifo:
+                addresses = sorted(await self.scans.filter_confirmed(queue, addresses))
+            await self.move(queue, target, dict.fromkeys(addresses, Failure(REASON)))
+            left = await self.store.filter_stored(queue, addresses)
+            if damaged := left.difference(await self.entries.filter_intact(queue, sorted(left))):
+                await self.delete(queue, sorted(damaged))
+        finally:
+            await coordination.resign(name, holder)
+        return True
+
+    async def delete(self, queue: Queue, addresses: Sequence[int]) -> None:
+        """Deletes the messages now, and reports them expired. Idempotent. Raises StoreUnavailable, OutcomeUnknown. A
+        message that a damaged database can't delete is left, since it would hold up all that expire after it."""
+        opened: Sequence[Intent] = ()
+        try:
+            opened = await self.intents.delete(Write.EXPIRE, [(queue, addresses)])
+        except Damaged:
+            left = await self.store.filter_stored(queue, addresses)
+            addresses = [address for address in addresses if address not in left]
+        self.listener.expired(queue, addresses)
+        self._expiry_log.record(queue, len(addresses))
+        self.intents.end(opened)

@@ -1,0 +1,1 @@
+"""Makes a send that an SDK retries take effect once."""

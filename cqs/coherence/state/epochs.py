@@ -1,0 +1,115 @@
+"""Keeps a late write to the cache (a put) from bringing back a deleted message.
+
+Each fill of a shard from the store has a random id, its epoch. A put carries the epoch that its node knew before it
+used the store. This is the fence: the cache rejects the put if the shard was filled again since.
+
+    node A                        cache                    node B                       without the fence
+    ──────                        ─────                    ──────
+    store.append(m) ══ done       absent
+                                                           receives m from the store
+                                                           deletes m: store.delete ══ done
+                                  absent: no tombstone ◄── cache.remove(m) … acknowledged
+                                  begin_fill, epoch 2
+    cache.put(m) ───────────────► m is ready, with its content                          m is delivered again
+       with epoch 1: rejected
+    reads the store: m is gone
+
+Only the shard itself remembers what was removed from it. So a put is safe only if the shard was present, in the same
+epoch, before the message was read from or written to the store. A node that knows no epoch, or is rejected for an old
+one, asks for the current one and reads the store again: once per fill, node and shard. The same happens to a node
+that was suspended in between for so long that the shard may have dropped its tombstones. A page of a fill needs no
+fence: it carries no content, and whoever needs that reads it from the store.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+import msgspec
+
+from cqs.cache.interface import TOMBSTONE_MS, Entry, Residency
+from cqs.coherence.entries import Entries
+from cqs.coherence.evidence.fault_recorder import FaultRecorder
+from cqs.coherence.shared import Mechanism
+from cqs.coherence.state.windows import Windows
+from cqs.errors import CacheUnavailable
+from cqs.queue import Queue
+from cqs.sharding.shard import Shard, shard_of
+
+UNKNOWN = 0
+"""Stands for an epoch that is not known. No shard has it."""
+STALE_S = TOMBSTONE_MS / 2_000
+"""An epoch observed longer ago proves nothing: a shard keeps tombstones of removed messages for TOMBSTONE_MS."""
+_SHARDS_MAX = 100_000
+_TRIES = 10
+
+
+class ObservedEpoch(msgspec.Struct, frozen=True, gc=False):
+    """Holds an epoch, and when it was observed, by the monotonic clock."""
+
+    epoch: int
+    at_s: float
+
+
+@dataclass(eq=False)
+class Epochs(Mechanism):
+    """Remembers each shard's last epoch, and fences puts with it so that no deleted message returns after a refill."""
+
+    entries: Entries
+    windows: Windows
+    faults: FaultRecorder
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        self._by_shard: dict[Shard, int] = {}
+
+    def __contains__(self, shard: Shard) -> bool:
+        """Returns whether this node has seen the shard in its cache."""
+        return shard in self._by_shard
+
+    def observe(self, shard: Shard) -> ObservedEpoch:
+        """Returns the shard's last known epoch, for a later `put_fenced`. Call this before reading or writing the
+        store."""
+        return ObservedEpoch(self._by_shard.get(shard, UNKNOWN), self.clock.monotonic_s())
+
+    def record(self, shard: Shard, epoch: int) -> ObservedEpoch:
+        """Records an epoch that the cache has just reported."""
+        if len(self._by_shard) >= _SHARDS_MAX and shard not in self._by_shard:
+            self._by_shard.clear()
+        self._by_shard[shard] = epoch
+        return self.observe(shard)
+
+    def forget(self, shard: Shard) -> None:
+        self._by_shard.pop(shard, None)
+
+    def validate(self, observed: ObservedEpoch) -> int:
+        """Returns the epoch, or UNKNOWN if it was observed too long ago: this process may have been suspended."""
+        return observed.epoch if self.clock.monotonic_s() - observed.at_s < STALE_S else UNKNOWN
+
+    async def put_fenced(
+        self, queue: Queue, entries: Sequence[Entry], observed: ObservedEpoch, is_repeat: bool = False
+    ) -> Residency:
+        """Puts messages that were read from or written to the store after `observed`. If the shard's epoch differs,
+        puts what the store has of them now, with their current leases. `is_repeat` says that they have probably been
+        put before. Idempotent. Raises CacheUnavailable, StoreUnavailable."""
+        shard = shard_of(queue)
+        window = 0 if is_repeat else self.windows.choose_size(queue, bool(entries and entries[0].group))
+        for tries in range(_TRIES):
+            is_put = tries > 0 or observed.epoch != UNKNOWN
+            if is_put:
+                residency = await self.cache.put(shard, entries, self.validate(observed), window)
+                if residency is not Residency.ABSENT:
+                    return residency
+            state = await self.cache.state(shard)
+            if state.residency is Residency.ABSENT:
+                if is_put:
+                    return Residency.ABSENT
+                continue  # If its home is elsewhere, the put announces the messages there.
+            if state.residency is Residency.READY:
+                self.faults.note_cached(shard)
+            observed = self.record(shard, state.epoch)
+            entries = await self.entries.load(queue, [one.address for one in entries])
+            if not entries:
+                return state.residency
+        raise CacheUnavailable(f"The cache of {queue.name} was emptied again and again during this call. Try again.")
