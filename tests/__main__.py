@@ -30,10 +30,10 @@ from typing import IO, NoReturn
 
 from deploy.cluster import jars
 from tests import results
-from tests.needs import missing_programs
 from tests.parts import PARTS
 from tests.results import Counts, Result, format_time
 from tests.sdk.toolchains import NotFetched, java_class_path
+from tests.support.needs import missing_programs
 from tests.tiers import TIERS
 
 _PYTEST = [sys.executable, "-m", "pytest", "--dist", "loadgroup"]

@@ -16,7 +16,7 @@ from statistics import median
 from benchmarks import table
 from benchmarks.pools.deployment import APPS, Deployment, Library, deployed
 from benchmarks.running import stop_on_signals
-from tests.postgres_server import create_database, run_postgres
+from tests.support.postgres_server import create_database, run_postgres
 
 _WORK = f"cqs work {APPS}.on_outbox:app --concurrency 8"
 LIBRARIES = {

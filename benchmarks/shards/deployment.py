@@ -13,7 +13,7 @@ from benchmarks.peers import Peer, build_serve_command
 from benchmarks.running import running
 from cqs import __version__
 from deploy.cluster.redis_process import RedisProcess
-from tests.proxy import Proxy
+from tests.support.proxy import Proxy
 
 MESSAGE_BYTES = 5_000
 BYTES_PER_S = 1_400_000

@@ -11,7 +11,7 @@ import sys
 from tests.compat.server import Server, record_sample, wait_until
 from tests.compat.topic_sample import TOPICS, create_topic, publish
 from tests.compat.webhook_sample import PORT
-from tests.receiver import Receiver
+from tests.support.receiver import Receiver
 
 HOST = "127.0.45.3"
 """Not that of `tests.compat.webhook_sample`, whose tests may run at the same time."""

@@ -23,8 +23,8 @@ from tests.compat.server import ACCOUNT, HERE, ROOT, Server, wait_until
 from tests.compat.shard_sample import write_shards
 from tests.compat.topic_sample import write_topics
 from tests.compat.webhook_sample import HOST, PORT, write_webhooks
-from tests.postgres_server import create_database, run_postgres
-from tests.receiver import Receiver
+from tests.support.postgres_server import create_database, run_postgres
+from tests.support.receiver import Receiver
 
 SCHEMAS = HERE / "postgres"
 RECEIVER = {"host": HOST, "port": PORT + 1}

@@ -25,7 +25,7 @@ from tests.contract.cache.attempts import attempt
 from tests.contract.cache.bench import CacheBench
 from tests.contract.cache.window import begin_top_up, end_top_up, put
 from tests.contract.redis.world import FIFO, SHARD, admin_of, bench_on, cache_on
-from tests.redis_server import RedisProcess, server_at
+from tests.support.redis_server import RedisProcess, server_at
 
 REDIS_KEYS = HERE / "redis_keys"
 KEY = bytes(range(16))

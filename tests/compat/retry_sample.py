@@ -16,7 +16,7 @@ from typing import Any
 
 from tests.compat.postgres_sample import create_settings, dump
 from tests.compat.server import ACCOUNT, HERE, Server, record_sample
-from tests.postgres_server import run_postgres
+from tests.support.postgres_server import run_postgres
 
 RETRIES = HERE / "retries"
 QUEUES = {"plain": {}, "sharded": {"cqs:shards": "3"}, "pool": {"cqs:pool": "true"}}

@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 from tests.compat.server import Server, record_sample, wait_until
 from tests.compat.topic_sample import TOPICS, create_topic, publish
 from tests.compat.webhook_sample import PORT
-from tests.receiver import Receiver
+from tests.support.receiver import Receiver
 
 HOST = "127.0.45.4"
 PASSWORD = "open-sesame"

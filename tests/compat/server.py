@@ -26,9 +26,9 @@ from deploy.cluster.guardrails import PASSWORD, ROLE, SUPERUSER
 from deploy.cluster.ports import free_ports
 from deploy.cluster.ring import Ring
 from deploy.cluster.started import Started
-from tests import launcher, waiting
 from tests.crash.raw_client import FORM, decode_sns, encode_sns
-from tests.needs import absent
+from tests.support import launcher, waiting
+from tests.support.needs import absent
 
 HERE = Path(__file__).parent
 ROOT = HERE.parents[1]

@@ -7,9 +7,9 @@ from tests.compat.postgres_sample import create_settings
 from tests.compat.sealed_sample import HOST, check_sealed, write_sealed
 from tests.compat.server import ROOT, Server, copy_sample, export, wait_until
 from tests.compat.test_raised_version import run
-from tests.needs import needs
-from tests.postgres_server import run_postgres
-from tests.receiver import Receiver
+from tests.support.needs import needs
+from tests.support.postgres_server import run_postgres
+from tests.support.receiver import Receiver
 
 pytestmark = pytest.mark.extended
 ON = {"encrypt_messages": True}

@@ -7,8 +7,8 @@ import time
 import pytest
 
 from tests.compat.server import ACCOUNT, Server, create_keyspace, export, wait_until
-from tests.needs import needs
-from tests.redis_server import RedisProcess
+from tests.support.needs import needs
+from tests.support.redis_server import RedisProcess
 
 pytestmark = [pytest.mark.extended, needs("java", "mvn", "redis-server")]
 TAG = {"cqs:expired": "dead-letter"}

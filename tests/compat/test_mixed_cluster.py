@@ -19,8 +19,8 @@ from tests.compat.record import list_releases
 from tests.compat.server import ACCOUNT, Rejected, Server, create_keyspace, export, wait_until
 from tests.compat.shard_sample import check_shards, write_shards
 from tests.compat.topic_sample import check_new_topic, check_topics, write_topics
-from tests.needs import needs
-from tests.redis_server import RedisProcess
+from tests.support.needs import needs
+from tests.support.redis_server import RedisProcess
 
 pytestmark = [pytest.mark.extended, needs("java", "mvn", "redis-server")]
 both_kinds = pytest.mark.parametrize("suffix", ["", ".fifo"], ids=["standard", "fifo"])

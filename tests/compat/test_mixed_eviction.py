@@ -6,8 +6,8 @@ from tests.compat.server import Rejected, Server, create_keyspace, export, wait_
 from tests.compat.test_mixed_cluster import create_queue, delete, read_metric, receive_one, send
 from tests.contract.redis.test_eviction import flood
 from tests.contract.redis.world import admin_of
-from tests.needs import needs
-from tests.redis_server import RedisProcess
+from tests.support.needs import needs
+from tests.support.redis_server import RedisProcess
 
 pytestmark = [pytest.mark.extended, needs("java", "mvn", "redis-server")]
 

@@ -9,8 +9,8 @@ from tests.compat.postgres_sample import check_others, create_settings, write_ot
 from tests.compat.server import ROOT, Server, export, wait_until
 from tests.compat.shard_sample import check_shards, write_shards
 from tests.compat.topic_sample import check_topics, write_topics
-from tests.needs import needs
-from tests.postgres_server import run_postgres
+from tests.support.needs import needs
+from tests.support.postgres_server import run_postgres
 
 pytestmark = [pytest.mark.extended, needs("pg_ctlcluster")]
 

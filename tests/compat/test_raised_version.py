@@ -11,13 +11,13 @@ from functools import partial
 import pytest
 
 from cqs.features import LAST_FORMAT
-from tests import cassandra_server, launcher
 from tests.compat.postgres_sample import create_settings, dump
 from tests.compat.server import ROOT, Rejected, Server, create_keyspace, export, wait_until
 from tests.contract.cassandra.home import ask
-from tests.needs import needs
-from tests.postgres_server import run_postgres
-from tests.redis_server import RedisProcess
+from tests.support import cassandra_server, launcher
+from tests.support.needs import needs
+from tests.support.postgres_server import run_postgres
+from tests.support.redis_server import RedisProcess
 
 pytestmark = pytest.mark.extended
 NEXT = LAST_FORMAT + 1

@@ -9,7 +9,6 @@ from dataclasses import replace
 import pytest
 
 from cqs.sharding.server_list import ServerState
-from tests.cassandra_server import options_of
 from tests.compat.server import Rejected, Server, create_keyspace, export
 from tests.drills.failover_faults import OUTAGE_S, paused
 from tests.drills.faulting import fault
@@ -17,8 +16,9 @@ from tests.drills.load import Load, Run
 from tests.drills.node_reports import read_withheld
 from tests.drills.verdict import Cause, judge
 from tests.drills.witnesses import witnessed
-from tests.needs import needs
-from tests.redis_server import RedisProcess
+from tests.support.cassandra_server import options_of
+from tests.support.needs import needs
+from tests.support.redis_server import RedisProcess
 
 pytestmark = [pytest.mark.extended, needs("java", "mvn", "redis-server"), pytest.mark.timeout(480)]
 ENDLESS = Load(messages=1_000_000, rate=100, tries=16, shards=())

@@ -12,7 +12,6 @@ from click.testing import CliRunner
 
 from cqs.auth.encryption import Cipher, parse_master_key
 from cqs.cli import cli
-from tests import cassandra_server
 from tests.compat import record
 from tests.compat.postgres_sample import create_settings, dump
 from tests.compat.sealed_sample import HOST, LOGIN, PASSWORD, check_sealed, find_certificate, subscribe, write_sealed
@@ -21,10 +20,11 @@ from tests.compat.test_raised_version import run
 from tests.compat.topic_sample import TOPICS, create_topic, publish
 from tests.compat.webhook_sample import PORT
 from tests.contract.cassandra.home import ask
-from tests.needs import needs
-from tests.postgres_server import run_postgres
-from tests.receiver import Receiver
-from tests.redis_server import RedisProcess
+from tests.support import cassandra_server
+from tests.support.needs import needs
+from tests.support.postgres_server import run_postgres
+from tests.support.receiver import Receiver
+from tests.support.redis_server import RedisProcess
 
 OLD, NEW = "A" * 43 + "=", "B" * 42 + "A="
 

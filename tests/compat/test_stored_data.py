@@ -19,8 +19,8 @@ from deploy.cluster.ring import Ring
 from tests.compat import record
 from tests.compat.server import Rejected, Server, create_keyspace, export, wait_until
 from tests.compat.topic_sample import check_new_topic
-from tests.needs import needs
-from tests.redis_server import RedisProcess
+from tests.support.needs import needs
+from tests.support.redis_server import RedisProcess
 
 MARKS = {"714d6e9b": pytest.mark.extended}
 """That commit of 0.7.0 stores the same formats as the released one."""

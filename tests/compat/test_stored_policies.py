@@ -23,9 +23,9 @@ from tests.compat.server import (
     wait_until,
 )
 from tests.compat.test_raised_version import run
-from tests.needs import needs
-from tests.postgres_server import run_postgres
-from tests.redis_server import RedisProcess
+from tests.support.needs import needs
+from tests.support.postgres_server import run_postgres
+from tests.support.redis_server import RedisProcess
 
 SAMPLES = HERE / "policies"
 

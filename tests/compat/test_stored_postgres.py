@@ -17,9 +17,9 @@ from tests.compat.shard_sample import check_shards
 from tests.compat.test_stored_data import Opened, StoredSample
 from tests.compat.topic_sample import check_topics
 from tests.compat.webhook_sample import RETRY_S, check_webhooks
-from tests.needs import needs
-from tests.postgres_server import run_postgres
-from tests.receiver import Receiver
+from tests.support.needs import needs
+from tests.support.postgres_server import run_postgres
+from tests.support.receiver import Receiver
 
 pytestmark = [needs("pg_ctlcluster"), pytest.mark.slow]
 NAMES = ["schema-1", "a26f77d3", "e94bc4af", "824d1d6e", "714d6e9b"]

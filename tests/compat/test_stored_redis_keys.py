@@ -9,7 +9,7 @@ from tests.compat.redis_sample import KEY, build_send, open_sample
 from tests.contract.cache.attempts import attempt
 from tests.contract.cache.bench import of
 from tests.contract.cache.window import begin_top_up, end_top_up, put
-from tests.needs import needs
+from tests.support.needs import needs
 
 pytestmark = [pytest.mark.extended, needs("redis-server"), pytest.mark.parametrize("name", ["e4c2cfa9"])]
 

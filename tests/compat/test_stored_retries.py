@@ -8,9 +8,9 @@ import pytest
 from tests.compat.postgres_sample import create_settings
 from tests.compat.retry_sample import MESSAGES, RETRIES, attempt, check_retries, drain, write_retries
 from tests.compat.server import Server, copy_sample, export, wait_until
-from tests.needs import needs
-from tests.postgres_server import run_postgres
-from tests.redis_server import RedisProcess
+from tests.support.needs import needs
+from tests.support.postgres_server import run_postgres
+from tests.support.redis_server import RedisProcess
 
 
 @pytest.mark.slow

@@ -12,8 +12,8 @@ from tests.compat.postgres_sample import SCHEMAS
 from tests.compat.server import KEY, Server, copy_sample
 from tests.compat.test_stored_data import copy_release
 from tests.compat.test_stored_postgres import restore
-from tests.needs import needs
-from tests.postgres_server import run_postgres
+from tests.support.needs import needs
+from tests.support.postgres_server import run_postgres
 from tests.unit.journal.bench import lines_of
 
 pytestmark = pytest.mark.slow

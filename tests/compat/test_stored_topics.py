@@ -20,9 +20,9 @@ from tests.compat.topic_sample import (
     write_topics,
 )
 from tests.compat.webhook_sample import HOST, PORT, RETRY_S, check_webhooks
-from tests.needs import needs
-from tests.receiver import Receiver
-from tests.redis_server import RedisProcess
+from tests.support.needs import needs
+from tests.support.receiver import Receiver
+from tests.support.redis_server import RedisProcess
 
 BEFORE_TOPICS = "cc1f58de"
 

@@ -13,9 +13,9 @@ from cqs.auth.encryption import Cipher
 from cqs.identity import Declarations, Presence, Role
 from cqs.store.cassandra.identity import REALM, CassandraIdentities
 from tests.compat.server import HERE, Rejected, Server, create_keyspace, export, wait_until
-from tests.needs import needs
-from tests.processes import children_of
-from tests.redis_server import RedisProcess
+from tests.support.needs import needs
+from tests.support.processes import children_of
+from tests.support.redis_server import RedisProcess
 from tests.unit.store.cassandra.test_user_edits import Table
 
 RELEASE = "f086ad4"

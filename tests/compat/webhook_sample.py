@@ -11,7 +11,7 @@ from base64 import b64encode
 
 from tests.compat.server import Server, record_sample, wait_until
 from tests.compat.topic_sample import RAW, TOPICS, create_topic, publish
-from tests.receiver import Receiver
+from tests.support.receiver import Receiver
 
 HOST, PORT = "127.0.45.2", 18_045
 """A stored URL has a fixed port, so the receiver has an address of its own."""

@@ -33,7 +33,7 @@ from cqs.changes.log import FOLDER, ChangeLog
 from cqs.identity import DEFAULT_ACCOUNT, Role
 from cqs.runtime.console_mount import FormUpload
 from cqs.store.identity import MemoryIdentities
-from tests.engine import Bench, make_bench
+from tests.support.engine import Bench, make_bench
 
 Client = TestClient[web.Request, web.Application]
 SECRET = b"s" * 32

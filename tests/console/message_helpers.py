@@ -6,7 +6,7 @@ from cqs.cache.interface import State
 from cqs.queue import Queue
 from cqs.service.peek import Peeked, peek
 from tests.console.desk import Desk, Seen
-from tests.engine import ACCOUNT
+from tests.support.engine import ACCOUNT
 
 ORDERS = f"/q/{ACCOUNT}/orders"
 

@@ -19,8 +19,8 @@ from cqs.service import revisibility
 from cqs.service.delete import delete
 from cqs.service.send import MessageInput, send_batch
 from tests.console.desk import Desk, make_desk
-from tests.needs import needs
 from tests.protocol.measured import measured_bench
+from tests.support.needs import needs
 from tests.unit.deploy.test_alerts import Case, build_test, check_rules
 from tests.unit.deploy.test_monitoring import PROMETHEUS, SERIES, alerts, metrics_of
 

@@ -13,7 +13,7 @@ from cqs.util.fair_semaphore import FairSemaphore
 from tests.console.desk import Desk
 from tests.protocol.test_admission import occupy
 from tests.protocol.world import make_world, read_answer
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.slow
 

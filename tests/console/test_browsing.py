@@ -23,7 +23,7 @@ from cqs.testing.clock import ManualClock
 from cqs.testing.fake_redis import FakeRedisServer
 from tests.console.desk import Desk, Seen, make_desk
 from tests.console.message_helpers import ORDERS, ids
-from tests.engine import FailingCache, make_bench
+from tests.support.engine import FailingCache, make_bench
 
 pytestmark = pytest.mark.slow
 

@@ -23,9 +23,9 @@ from cqs.service import queues
 from tests.console.desk import Desk, make_desk
 from tests.console.hostile import TEXTS
 from tests.console.message_helpers import ORDERS, there
-from tests.engine import ACCOUNT, make_bench
-from tests.patching import replace_in
-from tests.waiting import yield_until
+from tests.support.engine import ACCOUNT, make_bench
+from tests.support.patching import replace_in
+from tests.support.waiting import yield_until
 
 pytestmark = pytest.mark.slow
 

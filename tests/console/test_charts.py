@@ -12,8 +12,8 @@ from cqs.metrics.node import NodeMetrics
 from cqs.node.statistics import Sampler
 from cqs.service.delete import delete
 from tests.console.desk import Desk, make_desk
-from tests.engine import ACCOUNT
 from tests.protocol.measured import measured_bench
+from tests.support.engine import ACCOUNT
 
 pytestmark = pytest.mark.slow
 

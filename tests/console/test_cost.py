@@ -11,7 +11,7 @@ import pytest
 from cqs.admin.queries.queue_list import PER_PAGE
 from cqs.queue import Queue, Redrive
 from tests.console.desk import Desk
-from tests.engine import ACCOUNT
+from tests.support.engine import ACCOUNT
 
 pytestmark = pytest.mark.slow
 

@@ -18,10 +18,10 @@ from cqs.queue import Redrive
 from cqs.service.engine import Engine
 from cqs.service.peek import oldest
 from cqs.store.interface import StoreHost, StoreReport
-from tests.cluster import two_datacenters, unserved
 from tests.console.desk import Desk, make_desk
-from tests.engine import ACCOUNT, Bench
-from tests.waiting import yield_until
+from tests.support.cluster import two_datacenters, unserved
+from tests.support.engine import ACCOUNT, Bench
+from tests.support.waiting import yield_until
 
 pytestmark = pytest.mark.slow
 

@@ -24,9 +24,9 @@ from cqs.service.send import send_batch
 from cqs.store.interface import Claim, Wanted
 from tests.console.desk import Desk, Seen
 from tests.console.message_helpers import there
-from tests.engine import ACCOUNT
+from tests.support.engine import ACCOUNT
+from tests.support.waiting import yield_until
 from tests.unit.service.moves.dead_letters import bury, one_pair
-from tests.waiting import yield_until
 
 pytestmark = pytest.mark.slow
 

@@ -21,7 +21,7 @@ from cqs.service.message_rules import MessageInput
 from cqs.service.send import send
 from tests.console.desk import Desk, Seen
 from tests.console.message_helpers import ORDERS, there
-from tests.engine import ACCOUNT
+from tests.support.engine import ACCOUNT
 
 SETTINGS, POLICY = f"{ORDERS}/settings", f"{ORDERS}/policy"
 TAGS = {"a=b": "c=d", "lines": "1\n2\r\n3\r", " padded ": " x ", "quoted": '"x"', "empty": "", "odd": "a\u2028b\x85"}

@@ -14,7 +14,7 @@ from cqs.identity import Role
 from cqs.queue import Redrive
 from cqs.service.peek import peek
 from tests.console.desk import Desk, make_desk
-from tests.engine import ACCOUNT
+from tests.support.engine import ACCOUNT
 
 pytestmark = pytest.mark.slow
 

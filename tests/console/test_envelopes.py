@@ -9,7 +9,7 @@ from cqs.queue import Redrive
 from tests.console.hostile import let_through
 from tests.console.message_helpers import ORDERS, ids
 from tests.console.topic_helpers import make_topic
-from tests.engine import ACCOUNT
+from tests.support.engine import ACCOUNT
 
 pytestmark = pytest.mark.slow
 EVENTS = f"/t/{ACCOUNT}/events"

@@ -20,7 +20,7 @@ from cqs.service.topics import topics
 from tests.console.desk import Desk, make_desk
 from tests.console.hostile import PLAIN_TEXTS, TEXTS, let_through
 from tests.console.topic_helpers import make_topic
-from tests.engine import ACCOUNT
+from tests.support.engine import ACCOUNT
 
 PATHS = sorted({route.path for route in ROUTES if isinstance(route, Page)})
 

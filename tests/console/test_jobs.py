@@ -9,8 +9,8 @@ import pytest
 
 from cqs.admin.state.jobs import Job, Jobs, JobStatus, TooManyJobs
 from cqs.testing.clock import ManualClock
-from tests.engine import ACCOUNT
-from tests.waiting import yield_until
+from tests.support.engine import ACCOUNT
+from tests.support.waiting import yield_until
 
 pytestmark = pytest.mark.slow
 

@@ -16,7 +16,7 @@ from cqs.events import VERSION, EventName, Line
 from cqs.journal.files import build_name
 from cqs.journal.lines import encode_line
 from tests.console.desk import make_desk
-from tests.engine import ACCOUNT
+from tests.support.engine import ACCOUNT
 from tests.unit.journal.bench import QUEUE, JournalBench
 from tests.unit.journal.publishing import Publishing, arn_of
 

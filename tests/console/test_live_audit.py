@@ -17,7 +17,7 @@ from cqs.admin.state.probes import PROBE_INTERVAL_MS
 from cqs.identity import DEFAULT_ACCOUNT, Role
 from spark_jobs.stream.exporter import serve_figures
 from tests.console.desk import make_desk
-from tests.statements import LINE, LOST_ID, build_minute, build_month
+from tests.support.statements import LINE, LOST_ID, build_minute, build_month
 from tests.unit.sources import ROOT
 
 RECORDED = json.loads((ROOT / "tests/compat/streams/version-2/output/figures.json").read_text())

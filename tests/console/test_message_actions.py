@@ -12,7 +12,7 @@ from cqs.service.message_rules import MessageInput
 from cqs.service.send import send, send_batch
 from tests.console.desk import Desk, Seen
 from tests.console.message_helpers import ORDERS, there
-from tests.engine import ACCOUNT
+from tests.support.engine import ACCOUNT
 
 pytestmark = pytest.mark.slow
 

@@ -15,7 +15,7 @@ from cqs.admin.views import changes, dead_letters, message_tables
 from cqs.identity import Role
 from cqs.queue import Redrive
 from tests.console.desk import Desk
-from tests.engine import ACCOUNT
+from tests.support.engine import ACCOUNT
 
 pytestmark = pytest.mark.slow
 

@@ -16,7 +16,7 @@ from cqs.sharding.shard import shard_of
 from tests.console.desk import Desk
 from tests.console.hostile import PLAIN_TEXTS, let_through
 from tests.console.message_helpers import ORDERS, ids, there
-from tests.engine import ACCOUNT
+from tests.support.engine import ACCOUNT
 
 pytestmark = pytest.mark.slow
 

@@ -19,7 +19,7 @@ from cqs.store.coordination import Node
 from cqs.store.interface import StoreFile, StoreHost, StoreReport
 from cqs.store.repair_status import RepairStatus
 from tests.console.desk import Desk, make_desk
-from tests.waiting import yield_until
+from tests.support.waiting import yield_until
 
 pytestmark = pytest.mark.slow
 

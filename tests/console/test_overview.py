@@ -16,7 +16,7 @@ from cqs.service import queues
 from cqs.sharding.shard import shard_of
 from cqs.store.coordination import Node
 from tests.console.desk import Desk, make_desk
-from tests.engine import ACCOUNT
+from tests.support.engine import ACCOUNT
 
 pytestmark = pytest.mark.slow
 

@@ -8,7 +8,7 @@ import pytest
 
 from cqs.queue import Queue
 from tests.console.desk import Desk, Seen
-from tests.engine import ACCOUNT
+from tests.support.engine import ACCOUNT
 
 pytestmark = pytest.mark.slow
 

@@ -10,8 +10,8 @@ from cqs.admin.console import About
 from cqs.admin.state.probes import PROBE_INTERVAL_MS, HealthProbe
 from cqs.errors import StoreUnavailable
 from tests.console.desk import Desk, make_desk
-from tests.engine import Bench, make_bench
-from tests.waiting import yield_until
+from tests.support.engine import Bench, make_bench
+from tests.support.waiting import yield_until
 
 pytestmark = pytest.mark.slow
 

@@ -7,7 +7,7 @@ import pytest
 from cqs.queue import DedupScope, QueueName, Redrive, RedriveAllow, RedrivePermission, ThroughputLimit
 from cqs.service import tags
 from tests.console.desk import Desk, Seen
-from tests.engine import ACCOUNT
+from tests.support.engine import ACCOUNT
 
 pytestmark = pytest.mark.slow
 

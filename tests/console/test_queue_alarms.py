@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.console.desk import Desk
-from tests.engine import ACCOUNT
+from tests.support.engine import ACCOUNT
 from tests.unit.node.test_stalls import ask, make_takes_empty
 
 pytestmark = pytest.mark.slow

@@ -21,8 +21,8 @@ from cqs.service import tags
 from cqs.sharding.shard import shard_of
 from tests.console.desk import Desk, Seen
 from tests.console.hostile import PLAIN_TEXTS
-from tests.engine import ACCOUNT, Bench, make_bench
 from tests.protocol.measured import measured_bench
+from tests.support.engine import ACCOUNT, Bench, make_bench
 
 pytestmark = pytest.mark.slow
 

@@ -16,7 +16,7 @@ from cqs.service.send import send_batch
 from tests.console.message_helpers import ORDERS, ids
 from tests.console.test_dead_letters import DEAD, bodies, job_ended, post_redrive
 from tests.console.topic_helpers import make_topic
-from tests.engine import ACCOUNT
+from tests.support.engine import ACCOUNT
 from tests.unit.service.moves.dead_letters import bury, one_pair
 
 pytestmark = pytest.mark.slow

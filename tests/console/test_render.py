@@ -19,8 +19,8 @@ from cqs.admin.render.paging import paged
 from cqs.admin.render.sparkline import sparkline
 from tests.console.desk import Desk
 from tests.console.hostile import TEXTS, let_through
-from tests.engine import ACCOUNT
-from tests.patching import replace_in
+from tests.support.engine import ACCOUNT
+from tests.support.patching import replace_in
 
 pytestmark = pytest.mark.slow
 

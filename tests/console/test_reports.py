@@ -19,9 +19,9 @@ from tests.console.hostile import let_through
 from tests.drills.drills import DRILLS
 from tests.drills.report import UNFINISHED, begin_row, keep
 from tests.drills.test_report import ROW
-from tests.engine import ACCOUNT
 from tests.spark.test_report import found
 from tests.spark.test_report_views import view
+from tests.support.engine import ACCOUNT
 
 pytestmark = pytest.mark.slow
 

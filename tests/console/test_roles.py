@@ -14,7 +14,7 @@ from cqs.service import queues
 from tests.console.desk import Desk
 from tests.console.test_every_page import concrete
 from tests.console.topic_helpers import make_topic
-from tests.engine import ACCOUNT
+from tests.support.engine import ACCOUNT
 
 pytestmark = pytest.mark.slow
 

@@ -10,7 +10,7 @@ import pytest
 
 from cqs.admin.state.jobs import Job
 from tests.console.desk import Desk
-from tests.engine import ACCOUNT
+from tests.support.engine import ACCOUNT
 
 pytestmark = pytest.mark.slow
 

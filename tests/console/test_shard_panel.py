@@ -15,12 +15,12 @@ from cqs.service import queues
 from cqs.service.queue_update import edit
 from cqs.service.shards import status as shard_status
 from cqs.service.shards.autoscaler import report_load
-from tests.cluster import Town
 from tests.console.desk import make_desk
 from tests.console.message_helpers import ORDERS
 from tests.console.test_datacenters import desk_of
 from tests.console.test_edits import open_form, read_fields
-from tests.engine import ACCOUNT
+from tests.support.cluster import Town
+from tests.support.engine import ACCOUNT
 
 pytestmark = pytest.mark.slow
 

@@ -20,7 +20,7 @@ from cqs.cli import cli
 from cqs.identity import Role
 from cqs.queue import Redrive
 from tests.console.desk import Desk, make_desk
-from tests.engine import ACCOUNT
+from tests.support.engine import ACCOUNT
 
 pytestmark = pytest.mark.slow
 

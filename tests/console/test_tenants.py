@@ -23,8 +23,8 @@ from cqs.service.pools import tenants, zones
 from cqs.service.send import send_batch
 from tests.console.desk import Desk, Seen, make_desk
 from tests.console.hostile import TEXTS, let_through
-from tests.engine import ACCOUNT, Bench, make_bench
-from tests.waiting import yield_until
+from tests.support.engine import ACCOUNT, Bench, make_bench
+from tests.support.waiting import yield_until
 
 pytestmark = pytest.mark.slow
 

@@ -15,8 +15,8 @@ from cqs.service.topics import topics
 from tests.console.desk import make_desk
 from tests.console.hostile import PLAIN_TEXTS, let_through
 from tests.console.topic_helpers import make_topic
-from tests.engine import ACCOUNT
 from tests.protocol.measured import measured_bench
+from tests.support.engine import ACCOUNT
 
 pytestmark = pytest.mark.slow
 

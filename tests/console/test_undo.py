@@ -15,8 +15,8 @@ from cqs.service.topics import topics
 from tests.console.desk import Desk, make_desk
 from tests.console.message_helpers import there
 from tests.console.topic_helpers import make_topic
-from tests.engine import ACCOUNT, make_bench
-from tests.waiting import yield_until
+from tests.support.engine import ACCOUNT, make_bench
+from tests.support.waiting import yield_until
 
 pytestmark = pytest.mark.slow
 

@@ -13,8 +13,8 @@ from cqs.identity import Role
 from cqs.queue import Queue, QueueName
 from cqs.service import queues
 from tests.console.desk import Desk, Seen, make_desk
-from tests.engine import ACCOUNT, make_bench
-from tests.waiting import yield_until
+from tests.support.engine import ACCOUNT, make_bench
+from tests.support.waiting import yield_until
 
 pytestmark = pytest.mark.slow
 

@@ -14,7 +14,7 @@ from cqs.identity import Role
 from cqs.runtime.console_mount import FormUpload
 from tests.console.desk import Desk
 from tests.protocol.world import Door, make_world, read_answer
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.slow
 

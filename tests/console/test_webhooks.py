@@ -15,9 +15,20 @@ from tests.console.desk import make_desk
 from tests.console.hostile import let_through
 from tests.console.test_topics import EVENTS, OTHER, RAW, write_policy
 from tests.console.topic_helpers import make_topic
-from tests.engine import ACCOUNT, make_bench
 from tests.protocol.measured import measured_bench
-from tests.subscribers import FAILURE, LOOPBACK, MASKED, PASSWORD, PLAIN, URL, count_backlog, fail, keep, subscribe
+from tests.support.engine import ACCOUNT, make_bench
+from tests.support.subscribers import (
+    FAILURE,
+    LOOPBACK,
+    MASKED,
+    PASSWORD,
+    PLAIN,
+    URL,
+    count_backlog,
+    fail,
+    keep,
+    subscribe,
+)
 from tests.unit.journal.publishing import Publishing
 
 pytestmark = pytest.mark.slow

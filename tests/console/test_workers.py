@@ -7,7 +7,7 @@ from cqs.queue import QueueName
 from cqs.service import queues
 from cqs.service.message_rules import MessageInput
 from cqs.service.send import send_batch
-from tests.engine import ACCOUNT
+from tests.support.engine import ACCOUNT
 from tests.unit.sources import ROOT
 
 pytestmark = pytest.mark.slow

@@ -3,7 +3,7 @@ from __future__ import annotations
 from cqs.identity import Caller
 from cqs.service.topics import subscriptions, topics
 from cqs.topic import TopicName
-from tests.engine import ACCOUNT
+from tests.support.engine import ACCOUNT
 
 
 async def make_topic(engine, name, subscribed, **attributes):

@@ -12,10 +12,10 @@ from urllib.request import urlopen
 
 import pytest
 
-from tests import launcher
 from tests.consumer import jobs
 from tests.consumer.helpers import count_messages
-from tests.waiting import until
+from tests.support import launcher
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.slow
 ROOT = Path(__file__).parents[2]

@@ -8,7 +8,7 @@ import pytest
 from cqs.consumer import PermanentError
 from cqs.consumer.worker import manager, workers
 from tests.consumer.helpers import consuming, count_messages, read_reasons, receive
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.slow
 

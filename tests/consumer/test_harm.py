@@ -13,10 +13,10 @@ from urllib.request import urlopen
 import pytest
 
 from cqs.consumer import App
-from tests import launcher
 from tests.consumer import harmful_jobs as jobs
 from tests.consumer.helpers import count_messages, read_reasons
-from tests.waiting import until
+from tests.support import launcher
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.slow
 extended = pytest.mark.extended

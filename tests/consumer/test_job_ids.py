@@ -8,7 +8,7 @@ from click.testing import CliRunner
 from cqs.cli import cli
 from cqs.consumer import DuplicateJob, PreparedJob, get_current_job
 from tests.consumer.helpers import count_messages, receive
-from tests.waiting import until
+from tests.support.waiting import until
 
 
 def run(server, *words):

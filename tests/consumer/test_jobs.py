@@ -19,7 +19,7 @@ from cqs.consumer import App, NotAPool, PermanentError, Snooze, get_current_job
 from cqs.consumer.pools import locate
 from cqs.consumer.transport.source import Source
 from tests.consumer.helpers import count_messages, read_reasons, receive
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.slow
 

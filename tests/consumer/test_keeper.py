@@ -19,8 +19,8 @@ from cqs.util import descendants
 from tests.consumer import harmful_jobs as jobs
 from tests.consumer.helpers import count_messages, receive
 from tests.consumer.test_harm import extended, is_running, site  # noqa: F401
-from tests.needs import needs
-from tests.waiting import until
+from tests.support.needs import needs
+from tests.support.waiting import until
 
 # ruff: noqa: F811
 pytestmark = pytest.mark.slow

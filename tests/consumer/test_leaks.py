@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from tests import launcher
 from tests.consumer.test_harm import extended, is_running, site  # noqa: F401
-from tests.needs import needs
-from tests.waiting import until
+from tests.support import launcher
+from tests.support.needs import needs
+from tests.support.waiting import until
 
 # ruff: noqa: F811
 pytestmark = [pytest.mark.slow, needs("unshare")]  # stands for Linux, which has /dev/shm

@@ -9,7 +9,7 @@ import pytest
 from cqs.client import CallFailed, Client
 from cqs.consumer import App, get_current_job
 from tests.consumer.helpers import consuming, count_messages, receive
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.slow
 

@@ -8,7 +8,7 @@ from structlog.testing import capture_logs
 
 from cqs.consumer import App, get_current_job
 from tests.consumer.helpers import consuming, count_messages, read_reasons, receive
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.slow
 

@@ -12,7 +12,7 @@ from cqs.consumer.definitions.schedule import Schedule, is_obsolete
 from cqs.consumer.periodic import INTERVAL_S, prepare_ticks
 from cqs.errors import CqsError
 from tests.consumer.helpers import consuming, count_messages, read_reasons, receive
-from tests.waiting import until
+from tests.support.waiting import until
 
 
 def at(text):

@@ -9,8 +9,8 @@ import pytest
 from cqs.util.descendants import read_processes
 from tests.consumer.test_harm import extended, site  # noqa: F401
 from tests.consumer.test_leaks import holding, list_left, start  # noqa: F401
-from tests.needs import absent, needs
-from tests.waiting import until
+from tests.support.needs import absent, needs
+from tests.support.waiting import until
 
 # ruff: noqa: F811
 pytestmark = [pytest.mark.slow, needs("unshare")]

@@ -12,8 +12,8 @@ from cqs.consumer.pools import Location
 from cqs.consumer.worker import reporter
 from cqs.jobs.worker_report import QUEUE, VALID_S, read_reports
 from tests.consumer.helpers import count_messages
+from tests.support.waiting import until
 from tests.unit.sources import ROOT
-from tests.waiting import until
 
 pytestmark = pytest.mark.slow
 

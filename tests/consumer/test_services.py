@@ -4,7 +4,7 @@ import pytest
 
 from cqs.errors import ConfigError
 from tests.consumer.helpers import consuming, count_messages
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.slow
 

@@ -10,10 +10,10 @@ import pytest
 
 from cqs.store.cassandra import Options
 from cqs.testing.clock import ManualClock
-from tests import cassandra_server, redis_server
 from tests.contract.cassandra.home import make_keyspace
 from tests.contract.redis.address import point
-from tests.postgres_server import run_postgres
+from tests.support import cassandra_server, redis_server
+from tests.support.postgres_server import run_postgres
 
 
 @pytest.fixture

@@ -20,10 +20,10 @@ from tests.crash.load import KilledRun, QueueLoad
 from tests.crash.raw_client import RawClient
 from tests.crash.verdict import REPEAT_S_MAX, judge
 from tests.drills.history import Fault, Outcome
-from tests.needs import needs
-from tests.postgres_server import run_postgres
 from tests.sdk.server_process import ServerProcess
-from tests.waiting import wait_until
+from tests.support.needs import needs
+from tests.support.postgres_server import run_postgres
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 

@@ -18,11 +18,11 @@ from contextlib import ExitStack
 from pathlib import Path
 from types import FrameType
 
-from tests.cassandra_server import Ring
 from tests.drills.drills import DRILLS, Drill
 from tests.drills.place import RING_OF
 from tests.drills.report import DOCS, begin_row, finish_row, keep
 from tests.drills.result import Result, perform, why_not
+from tests.support.cassandra_server import Ring
 
 
 def main() -> int:

@@ -13,12 +13,12 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.cassandra_server import Ring, Tuning
 from tests.drills.drills import DRILLS, Drill
 from tests.drills.place import RING_OF, Kind
 from tests.drills.result import Result, perform, why_not
-from tests.needs import absent
-from tests.processes import runs
+from tests.support.cassandra_server import Ring, Tuning
+from tests.support.needs import absent
+from tests.support.processes import runs
 
 TIMEOUT_S = 480
 Record = Callable[[Result], None]

@@ -27,9 +27,9 @@ from cqs.store.cassandra.global_store import PARTITIONS
 from cqs.store.cassandra.identity import CassandraIdentities
 from cqs.store.interface import Store
 from deploy.cluster.api_node import ApiNode
-from tests.cassandra_server import Node, Ring, to_login_flags
 from tests.drills.place import Kind, Place
-from tests.redis_server import RedisProcess
+from tests.support.cassandra_server import Node, Ring, to_login_flags
+from tests.support.redis_server import RedisProcess
 
 NAMES = ("dc1", "dc2")
 _MARK = "drill"

@@ -19,7 +19,7 @@ from tests.drills.load import Run
 from tests.drills.place import LINKED, Place
 from tests.drills.redis_talk import redis_says
 from tests.drills.witnesses import POLL_S, Witness, Witnesses, witnessed
-from tests.redis_server import RedisProcess
+from tests.support.redis_server import RedisProcess
 
 OUTAGE_S = DOWN_S + 5
 """Long enough for a failover, if there is to be one."""

@@ -14,7 +14,7 @@ from tests.drills.load import RESHARDED, SHARDED, Run
 from tests.drills.place import Place
 from tests.drills.refusals import THROTTLED, throttled
 from tests.drills.witnesses import PATIENCE_S, POLL_S
-from tests.proxy import End
+from tests.support.proxy import End
 
 RIDDEN_OUT_SHARE = 0.001
 """With more drops, a connection lives for less time than it takes to replace it."""

@@ -18,10 +18,10 @@ from cqs.store.postgres.term import Term
 from deploy.cluster.api_node import ApiNode
 from deploy.cluster.ports import free_ports
 from deploy.pair.postgres import ReplicatedPostgres
-from tests import launcher
 from tests.drills.load import PROBE_S_MAX
 from tests.drills.place import Kind, Place
-from tests.proxy import End, Proxy
+from tests.support import launcher
+from tests.support.proxy import End, Proxy
 
 
 class PairPlace(Place):

@@ -28,7 +28,7 @@ from tests.drills.load import LAST_FIFO, PROBE_S_MAX, Run
 from tests.drills.pair import PairPlace
 from tests.drills.place import Place
 from tests.drills.refusals import REFUSED, refused
-from tests.waiting import until
+from tests.support.waiting import until
 
 BACKLOG, DEEP = 1_000_000, ("deep", "deep.fifo")
 READ_BYTES_MAX = 20 * BACKLOG

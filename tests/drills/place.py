@@ -7,7 +7,7 @@
     RING               nodes, a Redis, a ring of three Cassandra nodes (RF 3)
     TWO_DATACENTERS    a node, a Redis and a Cassandra node in each: `tests.drills.datacenters`
 
-Connections to the first Redis server and to a single Cassandra node go through a `tests.proxy`, unless
+Connections to the first Redis server and to a single Cassandra node go through a `tests.support.proxy`, unless
 `is_linked` is false for Redis. Each node has its own link to Redis; `#redis` in its URL names the shared server.
 """
 
@@ -32,10 +32,10 @@ from cqs.store.interface import Lease, Store
 from cqs.store.sqlite.store import SqliteStore
 from deploy.cluster.api_node import ApiNode
 from deploy.cluster.ports import free_ports
-from tests import launcher
-from tests.cassandra_server import Ring, options_of, to_login_flags
-from tests.proxy import End, Proxy
-from tests.redis_server import RedisProcess
+from tests.support import launcher
+from tests.support.cassandra_server import Ring, options_of, to_login_flags
+from tests.support.proxy import End, Proxy
+from tests.support.redis_server import RedisProcess
 
 DISK_BYTES = 64_000_000
 LINKED = "redis"

@@ -16,7 +16,7 @@ from tests.drills.node_faults import standard_queues
 from tests.drills.node_reports import list_stalled
 from tests.drills.place import Place
 from tests.drills.redis_talk import copy_keys, redis_says
-from tests.proxy import End
+from tests.support.proxy import End
 
 REDIS_DOWN_S = 0.5
 AFTER_S = 3.0

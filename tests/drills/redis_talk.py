@@ -6,7 +6,7 @@ import asyncio
 
 import redis
 
-from tests.redis_server import RedisProcess
+from tests.support.redis_server import RedisProcess
 
 
 async def redis_says(process: RedisProcess, *words: str) -> bytes:

@@ -10,7 +10,6 @@ import time
 from dataclasses import dataclass
 from math import inf
 
-from tests.cassandra_server import Ring
 from tests.drills.datacenter_faults import ALONE, TAIL
 from tests.drills.datacenters import TwoDatacenters
 from tests.drills.drills import Drill
@@ -32,6 +31,7 @@ from tests.drills.progress import find_stalls
 from tests.drills.refusals import REFUSED_S_MAX, faulty
 from tests.drills.sentinel import SentinelPlace
 from tests.drills.verdict import Cause, Verdict, judge, recovery_s
+from tests.support.cassandra_server import Ring
 
 SWEEP_S = 180.0
 REST = "s more until the sweep had found the rest"

@@ -14,10 +14,10 @@ from typing import Any
 import redis
 
 from deploy.cluster.ports import ends_with_parent, free_ports
-from tests.cassandra_server import Ring
 from tests.drills.place import Kind, Place
 from tests.drills.witnesses import PATIENCE_S, POLL_S
-from tests.redis_server import RedisProcess
+from tests.support.cassandra_server import Ring
+from tests.support.redis_server import RedisProcess
 
 SERVICE, USER = "main", "nodes"
 _OPTIONS = f"--repl-diskless-sync-delay 0 --user {USER} on >hush ~* &* +@all -@admin".split()

@@ -24,7 +24,7 @@ from tests.drills.place import Place
 from tests.drills.sentinel import USER, SentinelPlace, ask
 from tests.drills.stall_faults import KINDS, create_on
 from tests.drills.witnesses import Witness, Witnesses
-from tests.redis_server import RedisProcess
+from tests.support.redis_server import RedisProcess
 
 SERVED = "ms until all kinds of queue delivered after a failover"
 _LOST_KEY = "written after the promotion"

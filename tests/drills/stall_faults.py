@@ -20,7 +20,7 @@ from tests.drills.faulting import Nemesis, Scale, fault
 from tests.drills.load import PROBE_S_MAX, Run
 from tests.drills.place import Place
 from tests.drills.witnesses import HIDDEN_S, Witness, Witnesses
-from tests.redis_server import RedisProcess
+from tests.support.redis_server import RedisProcess
 
 CALM_S = 3.7
 SERVED = "ms until all queues delivered after a stall"

@@ -28,14 +28,14 @@ from cqs.audit.statement import Counts
 from cqs.clock import SystemClock
 from cqs.journal.archive import open_archive
 from cqs.store.cassandra import CassandraStore
-from tests.cassandra_server import free_ports, to_flags, to_login_flags
 from tests.integration.process import ROOT, serving
 from tests.integration.test_journal_upload import read_events, read_gauge
-from tests.needs import needs
-from tests.processes import children_of
-from tests.redis_server import RedisProcess
-from tests.s3_server import serve_s3
-from tests.waiting import wait_until
+from tests.support.cassandra_server import free_ports, to_flags, to_login_flags
+from tests.support.needs import needs
+from tests.support.processes import children_of
+from tests.support.redis_server import RedisProcess
+from tests.support.s3_server import serve_s3
+from tests.support.waiting import wait_until
 
 pytestmark = [needs("java", "mvn", "redis-server"), pytest.mark.extended, pytest.mark.timeout(1_800)]
 

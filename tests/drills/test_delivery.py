@@ -26,9 +26,9 @@ from deploy.cluster.api_node import ApiNode
 from deploy.cluster.cluster import Cluster, Share
 from deploy.cluster.ports import free_ports
 from deploy.pair.pair import Pair
-from tests import launcher
 from tests.drills.node_reports import list_troubles
-from tests.needs import needs
+from tests.support import launcher
+from tests.support.needs import needs
 
 pytestmark = pytest.mark.extended
 

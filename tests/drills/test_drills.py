@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from tests.cassandra_server import Ring
 from tests.drills.checking import TIMEOUT_S, Record, check, drills
 from tests.drills.drills import Drill
 from tests.drills.place import Kind
-from tests.needs import needs
-from tests.processes import runs
+from tests.support.cassandra_server import Ring
+from tests.support.needs import needs
+from tests.support.processes import runs
 
 pytestmark = pytest.mark.timeout(TIMEOUT_S)
 

@@ -23,7 +23,7 @@ from cassandra.policies import WhiteListRoundRobinPolicy
 from cqs.client import Client
 from deploy.cluster.cluster import Cluster, Share
 from deploy.cluster.ring import Node, Tuning
-from tests.needs import needs
+from tests.support.needs import needs
 from tests.unit.sources import ROOT
 
 MANUAL = (ROOT / "docs/guides/cluster.md").read_text()

@@ -25,10 +25,10 @@ from cqs.store.cassandra.driver.session import Session
 from cqs.testing.clock import ManualClock
 from deploy.cluster.cluster import Cluster, Share
 from deploy.cluster.process import Process
-from tests.cassandra_server import Tuning
 from tests.contract.store.home import Maker
-from tests.needs import needs
-from tests.waiting import until
+from tests.support.cassandra_server import Tuning
+from tests.support.needs import needs
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.extended, needs("redis-server", "java", "mvn")]
 

@@ -10,7 +10,7 @@ from tests.drills.drills import DRILLS
 from tests.drills.pair import PairPlace
 from tests.drills.place import Kind
 from tests.drills.result import perform
-from tests.needs import needs
+from tests.support.needs import needs
 
 pytestmark = [pytest.mark.timeout(TIMEOUT_S), needs("pg_ctlcluster")]
 BY_FAULT = {drill.nemesis: replace(drill, load=replace(drill.load, drain_s_max=5)) for drill in DRILLS}

@@ -20,11 +20,11 @@ import pytest
 from cqs.client import AsyncClient, CallFailed, Keys
 from cqs.errors import StoreUnavailable
 from cqs.identity import Role
-from tests.cassandra_server import Ring, Tuning
 from tests.drills.checking import TIMEOUT_S
 from tests.drills.datacenters import NAMES, TwoDatacenters
-from tests.needs import needs
-from tests.proxy import End, Proxy
+from tests.support.cassandra_server import Ring, Tuning
+from tests.support.needs import needs
+from tests.support.proxy import End, Proxy
 from tests.unit.auth.auth_node import MASTER_KEY, OURS, make_auth_node
 
 pytestmark = [pytest.mark.extended, pytest.mark.timeout(TIMEOUT_S), needs("redis-server", "java", "mvn")]

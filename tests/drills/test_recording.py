@@ -27,7 +27,7 @@ from tests.drills.drills import DRILLS
 from tests.drills.load import Run
 from tests.drills.result import Result
 from tests.drills.verdict import Verdict
-from tests.needs import absent
+from tests.support.needs import absent
 
 @pytest.fixture
 def place(end):

@@ -18,12 +18,12 @@ from cqs.store.cassandra import Options, probe, schema
 from cqs.store.cassandra.repair_history import TABLES
 from deploy.cluster.jars import CassandraFailed
 from deploy.cluster.ring import Node
-from tests.cassandra_server import Ring, Tuning, options_of, to_flags
 from tests.drills.test_maintenance import WAIT_S, read_commands, wait_until_up
 from tests.integration.doctor_case import doctor
 from tests.integration.process import serving
-from tests.needs import needs
-from tests.waiting import wait_until
+from tests.support.cassandra_server import Ring, Tuning, options_of, to_flags
+from tests.support.needs import needs
+from tests.support.waiting import wait_until
 
 SETTINGS = ("authenticator: PasswordAuthenticator", "authorizer: CassandraAuthorizer")
 TUNING = Tuning(is_brief=True, is_started_once=True, has_jmx=True, settings=SETTINGS)

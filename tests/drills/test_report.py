@@ -21,7 +21,7 @@ from tests.drills.place import Kind
 from tests.drills.report import MANUAL, Row, commit_here, insert_totals, keep, list_stale, page, read_rows
 from tests.drills.result import LOST_IN_POPS, Result
 from tests.drills.verdict import Cause, Verdict
-from tests.needs import absent
+from tests.support.needs import absent
 
 ROW = Row(
     name=DRILLS[1].name, place="here", is_long=False, messages=2_000, seed=7, load="light", acknowledged=1_999, lost=0,

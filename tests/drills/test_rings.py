@@ -10,7 +10,7 @@ import pytest
 from tests.drills.checking import TIMEOUT_S, Record, Rings, check_on, drills
 from tests.drills.drills import Drill
 from tests.drills.place import Kind, Place
-from tests.needs import needs
+from tests.support.needs import needs
 
 pytestmark = pytest.mark.timeout(TIMEOUT_S)
 

@@ -20,7 +20,7 @@ from tests.drills.redis_faults import redis_killed
 from tests.drills.store_faults import cassandra_killed
 from tests.drills.topic_accounting import JOURNAL, account
 from tests.drills.topic_load import TopicRun
-from tests.needs import needs
+from tests.support.needs import needs
 
 pytestmark = [pytest.mark.extended, pytest.mark.timeout(TIMEOUT_S)]
 ONCE = Scale(rounds=1, pause_s=0)

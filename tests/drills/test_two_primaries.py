@@ -26,13 +26,13 @@ import pytest
 import redis
 
 from deploy.cluster.ports import ends_with_parent, free_ports
-from tests.cassandra_server import Ring
 from tests.drills.client import Client
 from tests.drills.history import History, Outcome
 from tests.drills.place import Kind, Place
 from tests.drills.sentinel import SERVICE, ask
-from tests.needs import needs
-from tests.redis_server import RedisProcess
+from tests.support.cassandra_server import Ring
+from tests.support.needs import needs
+from tests.support.redis_server import RedisProcess
 
 FAILOVERS = int(os.environ.get("FAILOVERS", "20"))
 NODES, GROUPS, PURGERS = (0, 1), 3, 6

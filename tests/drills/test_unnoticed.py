@@ -25,8 +25,8 @@ from tests.drills.node_reports import count_standbys
 from tests.drills.pair import PairPlace
 from tests.drills.place import Kind, Place
 from tests.drills.result import Result, perform
-from tests.needs import needs
-from tests.waiting import wait_until
+from tests.support.needs import needs
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.extended, needs("pg_ctlcluster", "/usr/sbin/haproxy")]
 

@@ -20,8 +20,8 @@ from tests.drills.datacenters import NAMES, TwoDatacenters
 from tests.drills.history import BATCH, History, Outcome
 from tests.drills.node_reports import read_bugs
 from tests.drills.place import Kind, Place
-from tests.needs import needs
-from tests.receiver import HANG, HANG_UP, Receiver
+from tests.support.needs import needs
+from tests.support.receiver import HANG, HANG_UP, Receiver
 
 pytestmark = [pytest.mark.extended, pytest.mark.timeout(TIMEOUT_S)]
 

@@ -11,9 +11,9 @@ from pathlib import Path
 from typing import Any
 
 from deploy.cluster.api_node import ROOT
-from tests import wheel
 from tests.hosts.network import Host, Network
-from tests.waiting import wait_until
+from tests.support import wheel
+from tests.support.waiting import wait_until
 
 SYSTEM_PYTHON = "/usr/bin/python3"
 """The tests' own interpreter may be in a home directory, which the user `cqs` can't read."""

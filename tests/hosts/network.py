@@ -31,7 +31,7 @@ from botocore.config import Config
 from deploy.cluster.ports import ends_with_parent
 from deploy.cluster.started import Started
 from tests.hosts.name_server import NameServer
-from tests.needs import absent
+from tests.support.needs import absent
 
 DOMAIN = "example.com"
 NFT = "/usr/sbin/nft"

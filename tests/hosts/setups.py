@@ -12,8 +12,8 @@ from deploy.cluster.api_node import ROOT, STOP_S
 from deploy.cluster.ring import Ring, Tuning
 from deploy.pair.postgres import Postgres
 from tests.hosts.network import NFT, Host, Network, kill
-from tests.needs import needs
-from tests.waiting import wait_until
+from tests.support.needs import needs
+from tests.support.waiting import wait_until
 
 CQS = sys.executable, "-m", "cqs"
 HAPROXY = "/usr/sbin/haproxy"

@@ -25,8 +25,8 @@ from tests.hosts.guide import (
 )
 from tests.hosts.network import kill
 from tests.hosts.setups import needs_cluster, needs_network, needs_pair, start_cassandra, start_postgres, start_redis
-from tests.needs import needs
-from tests.waiting import wait_until
+from tests.support.needs import needs
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.extended, needs("openssl", SYSTEM_PYTHON), pytest.mark.timeout(900)]
 

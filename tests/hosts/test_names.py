@@ -9,8 +9,8 @@ from botocore.config import Config
 from deploy.cluster.api_node import ROOT
 from tests.hosts.network import NFT, kill
 from tests.hosts.setups import CQS, HAPROXY, Cluster, Pair, Server, needs_cluster, needs_pair, start_redis
-from tests.needs import needs
-from tests.waiting import wait_until
+from tests.support.needs import needs
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.extended
 OUTAGE_S = 55

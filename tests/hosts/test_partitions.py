@@ -15,7 +15,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 from tests.compat.server import export
 from tests.hosts.network import Network
 from tests.hosts.setups import Cluster, Pair, needs_cluster, needs_pair
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.extended
 HOLD_S = 8

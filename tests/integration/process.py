@@ -16,9 +16,9 @@ from typing import Any
 from urllib.error import HTTPError
 from urllib.request import Request, urlopen
 
-from tests import launcher
-from tests.launcher import CQS, ROOT, START_S_MAX
-from tests.waiting import wait_until
+from tests.support import launcher
+from tests.support.launcher import CQS, ROOT, START_S_MAX
+from tests.support.waiting import wait_until
 
 STOP_S_MAX = 60.0
 CONSUME_S_MAX = 90.0

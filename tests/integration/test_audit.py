@@ -18,10 +18,10 @@ import pytest
 
 from spark_jobs.checks.findings import Totals
 from spark_jobs.common.session import SMALL
-from tests.cassandra_server import brief_java
-from tests.needs import needs
 from tests.spark.golden import Golden
-from tests.waiting import wait_until
+from tests.support.cassandra_server import brief_java
+from tests.support.needs import needs
+from tests.support.waiting import wait_until
 
 pytestmark = [needs("java"), pytest.mark.extended, pytest.mark.timeout(600)]
 ROOT = Path(__file__).parents[2]

@@ -15,16 +15,16 @@ import pytest
 
 from cqs.journal.archive import open_archive
 from deploy.cluster.ports import free_ports
-from tests import wheel
-from tests.cassandra_server import to_flags
 from tests.integration.process import ROOT, serving
 from tests.integration.test_audit import write_journal
-from tests.needs import needs
-from tests.redis_server import RedisProcess
-from tests.s3_server import serve_s3
 from tests.spark.replay import mixed
 from tests.spark.s3a import build_submit_arguments
-from tests.waiting import wait_until
+from tests.support import wheel
+from tests.support.cassandra_server import to_flags
+from tests.support.needs import needs
+from tests.support.redis_server import RedisProcess
+from tests.support.s3_server import serve_s3
+from tests.support.waiting import wait_until
 
 pytestmark = [needs("java"), pytest.mark.extended, pytest.mark.timeout(900)]
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from tests.cassandra_server import to_flags
 from tests.integration.process import serving
-from tests.needs import needs
-from tests.waiting import wait_until
+from tests.support.cassandra_server import to_flags
+from tests.support.needs import needs
+from tests.support.waiting import wait_until
 
 pytestmark = [needs("java", "mvn", "redis-server"), pytest.mark.slow, pytest.mark.extended]
 

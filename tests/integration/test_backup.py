@@ -9,8 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests import launcher
 from tests.integration.process import serving
+from tests.support import launcher
 
 pytestmark = pytest.mark.slow
 CQS = [sys.executable, "-m", "cqs"]

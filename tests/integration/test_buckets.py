@@ -11,9 +11,9 @@ import pytest
 
 from cqs.journal.archive import open_archive
 from tests.integration.process import serving
-from tests.needs import needs
-from tests.s3_server import serve_minio
-from tests.tls import certificate
+from tests.support.needs import needs
+from tests.support.s3_server import serve_minio
+from tests.support.tls import certificate
 
 pytestmark = [pytest.mark.extended, needs("openssl")]
 KEY = "1970-01-01/00/a.jsonl.gz"

@@ -19,7 +19,7 @@ import pytest
 
 import cqs
 from tests.integration.process import ROOT
-from tests.needs import absent, needs
+from tests.support.needs import absent, needs
 
 pytestmark = [
     pytest.mark.extended,

@@ -18,9 +18,9 @@ import boto3
 import pytest
 from botocore.config import Config
 
-from tests.cassandra_server import brief_java
-from tests.needs import needs
-from tests.processes import children_of, command_of, runs
+from tests.support.cassandra_server import brief_java
+from tests.support.needs import needs
+from tests.support.processes import children_of, command_of, runs
 
 ROOT = Path(__file__).parents[2]
 START_S_MAX, STOP_S_MAX, NEWS_S_MAX = 300.0, 100.0, 60.0

@@ -16,7 +16,7 @@ import pytest
 
 from tests.integration.process import ROOT, Served, serving
 from tests.integration.signed import KEYS, OURS, client, signed_server
-from tests.needs import needs
+from tests.support.needs import needs
 
 pytestmark = needs("curl")
 _COPIED = re.compile(r'data-copy="([^"]*)"')

@@ -24,9 +24,9 @@ from cqs.service import delete, send
 from cqs.service.message_rules import MessageInput
 from cqs.service.receive import ReceiveRequest, receive
 from cqs.store.cassandra import schema
-from tests.cassandra_server import options_of
-from tests.needs import needs
-from tests.redis_server import RedisProcess
+from tests.support.cassandra_server import options_of
+from tests.support.needs import needs
+from tests.support.redis_server import RedisProcess
 
 pytestmark = [needs("java", "mvn", "redis-server"), pytest.mark.slow, pytest.mark.extended]
 ROUNDS, BODY = 12, "x" * 1_024

@@ -7,9 +7,9 @@ from contextlib import closing
 
 import pytest
 
-from tests import launcher
 from tests.integration.process import serving
-from tests.waiting import wait_until
+from tests.support import launcher
+from tests.support.waiting import wait_until
 
 
 @pytest.mark.slow

@@ -13,8 +13,8 @@ import redis
 from benchmarks.backlog import GROUPS, build_backlog
 from cqs.client import Client
 from tests.compat.server import ROOT, Rejected, Server, create_keyspace, export, wait_until
-from tests.needs import needs
-from tests.redis_server import RedisProcess
+from tests.support.needs import needs
+from tests.support.redis_server import RedisProcess
 
 pytestmark = [pytest.mark.extended, needs("java", "mvn", "redis-server")]
 

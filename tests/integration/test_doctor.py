@@ -25,8 +25,8 @@ from tests.contract.redis.world import admin_of
 from tests.integration.certificates import make_certificate
 from tests.integration.doctor_case import doctor, pretended_redis
 from tests.integration.process import serving
-from tests.needs import needs
-from tests.waiting import wait_until
+from tests.support.needs import needs
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 

@@ -15,8 +15,8 @@ from cqs.doctor import endpoint_checks
 from deploy.cluster.ports import free_ports
 from tests.integration.doctor_case import doctor
 from tests.integration.process import ROOT, serving
-from tests.needs import needs
-from tests.waiting import wait_until
+from tests.support.needs import needs
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 USERS = """

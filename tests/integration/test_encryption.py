@@ -10,16 +10,16 @@ import psycopg
 import pytest
 import redis
 
-from tests import cassandra_server
 from tests.compat.encrypted_sample import BODIES, MARK, MASTER_KEY, TRACES, check_marked, send, write_marked
 from tests.compat.postgres_sample import create_settings
 from tests.compat.server import ROOT, Server, create_keyspace, wait_until
 from tests.compat.test_raised_version import run
 from tests.contract.cassandra.home import ask
-from tests.needs import needs
-from tests.postgres_server import run_postgres
-from tests.receiver import Receiver
-from tests.redis_server import RedisProcess
+from tests.support import cassandra_server
+from tests.support.needs import needs
+from tests.support.postgres_server import run_postgres
+from tests.support.receiver import Receiver
+from tests.support.redis_server import RedisProcess
 
 pytestmark = pytest.mark.slow
 OTHER_KEY = base64.b64encode(b"o" * 32).decode()

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from benchmarks import downloads, endurance, table
-from tests.needs import needs
+from tests.support.needs import needs
 
 
 @needs("java", "mvn", "redis-server", "go")

@@ -11,9 +11,9 @@ from click.testing import CliRunner
 
 from cqs.cli import cli
 from cqs.store.cassandra import Options
-from tests.cassandra_server import to_flags
 from tests.integration.process import ROOT, Served, serving
-from tests.needs import needs
+from tests.support.cassandra_server import to_flags
+from tests.support.needs import needs
 
 pytestmark = [needs("java", "mvn", "redis-server"), pytest.mark.slow]
 

@@ -21,10 +21,10 @@ from cqs.api.forwarding.handshake import PREFACE
 from deploy.pair.postgres import ReplicatedPostgres
 from tests.integration.process import serving, until_waiting
 from tests.integration.test_pair import postgres, run, settings, start, until_active  # noqa: F401 (fixtures)
-from tests.needs import needs
-from tests.processes import is_stopped
-from tests.tls import certificate
-from tests.waiting import wait_until
+from tests.support.needs import needs
+from tests.support.processes import is_stopped
+from tests.support.tls import certificate
+from tests.support.waiting import wait_until
 
 # ruff: noqa: F811
 pytestmark = [needs("pg_ctlcluster"), pytest.mark.slow]

@@ -17,10 +17,10 @@ from deploy.pair.pair import Pair
 from tests.integration.process import ROOT, serving, until_waiting
 from tests.integration.test_forwarding import post, read
 from tests.integration.test_make_pair import call
-from tests.needs import needs
-from tests.processes import is_stopped
-from tests.tls import certificate
-from tests.waiting import wait_until
+from tests.support.needs import needs
+from tests.support.processes import is_stopped
+from tests.support.tls import certificate
+from tests.support.waiting import wait_until
 
 pytestmark = [needs("/usr/sbin/haproxy"), pytest.mark.slow]
 extended = pytest.mark.extended

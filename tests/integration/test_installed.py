@@ -9,8 +9,8 @@ import sys
 
 import pytest
 
-from tests import wheel
 from tests.integration.process import ROOT, serving_by
+from tests.support import wheel
 
 pytestmark = pytest.mark.slow
 

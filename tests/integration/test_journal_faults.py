@@ -9,10 +9,10 @@ from cqs.audit.faults import PAUSE, Redelivery, decode_faults, merge_faults
 from cqs.events import EventName
 from cqs.journal.files import find_files
 from tests.integration.process import serving
-from tests.needs import needs
-from tests.redis_server import RedisProcess
+from tests.support.needs import needs
+from tests.support.redis_server import RedisProcess
+from tests.support.waiting import wait_until
 from tests.unit.journal.bench import lines_of
-from tests.waiting import wait_until
 
 QUEUES = 24
 

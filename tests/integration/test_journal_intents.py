@@ -8,9 +8,9 @@ import pytest
 from cqs.events import EventName
 from cqs.journal.files import find_files
 from tests.integration.test_pair import postgres, settings, start, until_active  # noqa: F401
-from tests.needs import needs
+from tests.support.needs import needs
+from tests.support.waiting import wait_until
 from tests.unit.journal.bench import lines_of
-from tests.waiting import wait_until
 
 # ruff: noqa: F811
 pytestmark = pytest.mark.extended

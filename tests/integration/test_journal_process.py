@@ -15,8 +15,8 @@ from cqs.journal.files import find_files
 from spark_jobs.replay.bodies import Content
 from tests.sdk.server_process import ServerProcess
 from tests.spark.sqs import Sqs
+from tests.support.waiting import wait_until
 from tests.unit.journal.bench import lines_of
-from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 

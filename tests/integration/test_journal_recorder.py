@@ -24,10 +24,10 @@ from cqs.journal.options import JournalOptions
 from cqs.journal.records import LINES_MAX
 from cqs.message import Message
 from tests.integration.test_journal_process import play
-from tests.processes import children_of, command_of, runs
 from tests.sdk.server_process import ServerProcess
+from tests.support.processes import children_of, command_of, runs
+from tests.support.waiting import until
 from tests.unit.journal.bench import QUEUE, lines_of
-from tests.waiting import until
 
 pytestmark = pytest.mark.slow
 

@@ -7,13 +7,13 @@ import pytest
 
 from cqs.audit.runs import decode_runs, keep_latest
 from cqs.journal.files import find_files
-from tests.cassandra_server import to_flags
 from tests.integration.process import serving
 from tests.integration.test_pair import postgres, settings, start, until_active  # noqa: F401
 from tests.integration.test_workers import workers_of
-from tests.needs import needs
+from tests.support.cassandra_server import to_flags
+from tests.support.needs import needs
+from tests.support.waiting import wait_until
 from tests.unit.journal.bench import lines_of
-from tests.waiting import wait_until
 
 # ruff: noqa: F811
 pytestmark = pytest.mark.extended

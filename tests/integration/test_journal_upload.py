@@ -13,11 +13,11 @@ from cqs.journal.files import find_files
 from cqs.journal.reader import decode_events
 from tests.integration.process import serving
 from tests.integration.test_pair import KEY, run, until_active
-from tests.needs import needs
-from tests.postgres_server import create_database, run_postgres
-from tests.processes import children_of, runs
-from tests.s3_server import serve_s3
-from tests.waiting import wait_until
+from tests.support.needs import needs
+from tests.support.postgres_server import create_database, run_postgres
+from tests.support.processes import children_of, runs
+from tests.support.s3_server import serve_s3
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 

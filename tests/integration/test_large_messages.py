@@ -17,10 +17,10 @@ import pytest
 
 from benchmarks.proc import Process
 from deploy.cluster.redis_process import RedisProcess
-from tests.cassandra_server import to_flags
 from tests.integration.certificates import make_certificate, tls_flags
 from tests.integration.process import serving
-from tests.needs import needs
+from tests.support.cassandra_server import to_flags
+from tests.support.needs import needs
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended, pytest.mark.timeout(600)]
 MESSAGES, CONSUMERS = 450, 45

@@ -5,8 +5,8 @@ import json
 import pytest
 
 from tests.compat.server import ROOT, Rejected, Server, create_keyspace
-from tests.needs import needs
-from tests.redis_server import RedisProcess
+from tests.support.needs import needs
+from tests.support.redis_server import RedisProcess
 
 pytestmark = [pytest.mark.extended, needs("java", "mvn", "redis-server")]
 

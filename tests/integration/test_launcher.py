@@ -8,11 +8,11 @@ import sys
 
 import pytest
 
-from tests import launcher
 from tests.integration.process import serving
-from tests.launcher import CQS, ROOT
-from tests.processes import children_of, command_of, descendants_of, runs
-from tests.waiting import wait_until
+from tests.support import launcher
+from tests.support.launcher import CQS, ROOT
+from tests.support.processes import children_of, command_of, descendants_of, runs
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -36,7 +36,7 @@ print(json.dumps({
 
 LIST_VALUES = """
 import importlib, random, sys
-from tests.fork_server import PRELOADED
+from tests.support.fork_server import PRELOADED
 list(map(importlib.import_module, PRELOADED))
 for module in sorted(name for name in sys.modules if name.startswith("cqs.")):
     for name, value in vars(sys.modules[module]).items():
@@ -56,7 +56,7 @@ with serving("--in-memory") as server:
 
 
 def is_forked(pid):
-    return "tests.fork_server" in command_of(pid)
+    return "tests.support.fork_server" in command_of(pid)
 
 
 def test_a_fork_gets_what_a_fresh_interpreter_gets_and_its_own_random_numbers(tmp_path):

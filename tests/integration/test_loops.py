@@ -21,13 +21,13 @@ from cqs.server import serve
 from cqs.util import failures
 from cqs.util.aio import cancel_all, wait_for_any
 from cqs.util.loops import DONE, Loop, Sleep
-from tests.cassandra_server import options_of, to_flags
 from tests.check_loops import list_server_sources
-from tests.needs import needs
-from tests.postgres_server import run_postgres
-from tests.receiver import Receiver
-from tests.tls import certificate
-from tests.waiting import WAIT_S_MAX, until
+from tests.support.cassandra_server import options_of, to_flags
+from tests.support.needs import needs
+from tests.support.postgres_server import run_postgres
+from tests.support.receiver import Receiver
+from tests.support.tls import certificate
+from tests.support.waiting import WAIT_S_MAX, until
 
 pytestmark = pytest.mark.slow
 

@@ -13,9 +13,9 @@ import pytest
 
 from deploy.cluster.api_node import ROOT
 from deploy.pair.postgres import ReplicatedPostgres
-from tests.needs import needs
-from tests.processes import descendants_of, runs
-from tests.waiting import wait_until
+from tests.support.needs import needs
+from tests.support.processes import descendants_of, runs
+from tests.support.waiting import wait_until
 
 pytestmark = [needs("pg_ctlcluster", "/usr/sbin/haproxy"), pytest.mark.slow]
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.integration.process import ROOT, STOP_S_MAX, Served, lines_until_serving
-from tests.needs import absent
+from tests.support.needs import absent
 
 pytestmark = pytest.mark.slow
 

@@ -16,8 +16,8 @@ from cqs.client import Client
 from cqs.testing import Server
 from cqs.transfer.copying import peek_pages
 from cqs.transfer.migration import THREADS
-from tests import launcher
-from tests.waiting import wait_until
+from tests.support import launcher
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.extended
 ATTRIBUTES = {

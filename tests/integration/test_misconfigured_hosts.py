@@ -12,12 +12,12 @@ from cqs.clock import SystemClock
 from cqs.store.cassandra import CassandraStore, schema
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.driver.scheduler import Line
-from tests.cassandra_server import Ring, Tuning, options_of, to_flags
 from tests.drills.node_faults import FAKETIME
 from tests.integration.process import serving
-from tests.needs import absent, needs
-from tests.redis_server import RedisProcess
-from tests.waiting import wait_until
+from tests.support.cassandra_server import Ring, Tuning, options_of, to_flags
+from tests.support.needs import absent, needs
+from tests.support.redis_server import RedisProcess
+from tests.support.waiting import wait_until
 
 pytestmark = [needs("java", "mvn", "redis-server"), pytest.mark.slow, pytest.mark.extended]
 BRIEF = Tuning(is_brief=True, is_started_once=True)

@@ -21,7 +21,7 @@ from botocore.exceptions import ClientError
 
 from tests.integration.process import Served, refused, serving
 from tests.integration.signed import KEYS, LANES, client, disable_by_another_means, headers_of, said, signed_server
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 

@@ -11,15 +11,15 @@ import pytest
 
 from cqs.runtime.mounted_files import MountedFiles
 from cqs.runtime.tls import Certificate
-from tests.cassandra_server import to_flags
 from tests.integration.certificates import make_certificate, tls_flags
 from tests.integration.process import serving
 from tests.integration.test_identities import USERS, accepts, read_until
 from tests.integration.test_pair import KEY
 from tests.integration.test_workers import shown, workers_of
-from tests.needs import needs
-from tests.postgres_server import create_database, run_postgres
-from tests.waiting import wait_until
+from tests.support.cassandra_server import to_flags
+from tests.support.needs import needs
+from tests.support.postgres_server import create_database, run_postgres
+from tests.support.waiting import wait_until
 
 RENEWED = USERS.replace("first secret", "second secret")
 

@@ -20,10 +20,10 @@ from botocore.exceptions import BotoCoreError, ClientError
 from cqs.store.cassandra import Options
 from deploy.cluster.api_node import ApiNode
 from deploy.cluster.redis_process import RedisProcess
-from tests import launcher
-from tests.cassandra_server import free_ports, to_flags
-from tests.needs import needs
-from tests.waiting import wait_until
+from tests.support import launcher
+from tests.support.cassandra_server import free_ports, to_flags
+from tests.support.needs import needs
+from tests.support.waiting import wait_until
 
 pytestmark = [needs("java", "mvn", "redis-server"), pytest.mark.slow, pytest.mark.timeout(480)]
 PART, PART_S_MAX, DRAIN_S = 150, 90.0, 120.0

@@ -14,11 +14,11 @@ import pytest
 from cqs.errors import CannotStart
 from cqs.store.sqlite import disk_reserve
 from cqs.testing import Server
-from tests.cassandra_server import to_flags
 from tests.integration.process import ROOT, serving
-from tests.needs import needs
-from tests.processes import children_of, descendants_of, name_of, runs
-from tests.waiting import wait_until
+from tests.support.cassandra_server import to_flags
+from tests.support.needs import needs
+from tests.support.processes import children_of, descendants_of, name_of, runs
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 

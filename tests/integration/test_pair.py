@@ -15,11 +15,11 @@ import psycopg
 import pytest
 
 from cqs.util.disclosure import SEE_LOG
-from tests import launcher
 from tests.integration.process import refused, serving, serving_by
-from tests.needs import needs
-from tests.postgres_server import create_database, run_postgres
-from tests.waiting import wait_until
+from tests.support import launcher
+from tests.support.needs import needs
+from tests.support.postgres_server import create_database, run_postgres
+from tests.support.waiting import wait_until
 
 pytestmark = [needs("pg_ctlcluster"), pytest.mark.slow]
 KEY, OTHER_KEY = (base64.b64encode(bytes([number]) * 32).decode() for number in (1, 2))

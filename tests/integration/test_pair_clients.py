@@ -14,8 +14,8 @@ from cqs.client import CallFailed, Client
 from cqs.consumer import App
 from tests.integration.process import serving
 from tests.integration.test_pair import postgres, run, settings, start  # noqa: F401 (fixtures)
-from tests.needs import needs
-from tests.waiting import wait_until
+from tests.support.needs import needs
+from tests.support.waiting import wait_until
 
 # ruff: noqa: F811
 pytestmark = [needs("pg_ctlcluster"), pytest.mark.slow]

@@ -20,8 +20,8 @@ from deploy.pair.postgres import ReplicatedPostgres
 from tests.compat.server import export
 from tests.integration.certificates import make_certificate
 from tests.integration.process import ROOT, serving_by
-from tests.needs import needs
-from tests.waiting import wait_until
+from tests.support.needs import needs
+from tests.support.waiting import wait_until
 
 pytestmark = [needs("pg_ctlcluster", "/usr/sbin/haproxy"), pytest.mark.extended]
 PAGE = (ROOT / "docs/guides/pair.md").read_text()

@@ -9,12 +9,12 @@ import sys
 import pytest
 import redis
 
-from tests import launcher
 from tests.compat.pool_sample import check_pool, connect, read_pool, write_pool
 from tests.compat.server import ACCOUNT, KEY, ROOT, Server, create_keyspace, wait_until
-from tests.needs import needs
 from tests.protocol.measured import samples_of
-from tests.redis_server import RedisProcess
+from tests.support import launcher
+from tests.support.needs import needs
+from tests.support.redis_server import RedisProcess
 
 pytestmark = pytest.mark.slow
 POOL = {"cqs:pool": "true"}

@@ -14,10 +14,10 @@ from cqs.client import CallFailed, Client
 from deploy.pair.postgres import ReplicatedPostgres
 from tests.integration.process import refused, serving
 from tests.integration.test_pair import KEY, run, until_active
-from tests.needs import absent, needs
-from tests.pgbouncer import PROGRAM, PgBouncer
-from tests.postgres_server import run_postgres
-from tests.waiting import wait_until
+from tests.support.needs import absent, needs
+from tests.support.pgbouncer import PROGRAM, PgBouncer
+from tests.support.postgres_server import run_postgres
+from tests.support.waiting import wait_until
 
 pytestmark = [needs("pg_ctlcluster"), pytest.mark.slow, pytest.mark.extended]
 PAGES = ("/ready", "/health", "/metrics", "/ADMIN", "/ADMIN/nodes")

@@ -10,8 +10,8 @@ from deploy.cluster.ports import free_ports
 from deploy.pair.postgres import Postgres
 from tests.integration.process import refused, serving
 from tests.integration.test_pair import run
-from tests.needs import needs
-from tests.waiting import wait_until
+from tests.support.needs import needs
+from tests.support.waiting import wait_until
 
 pytestmark = [needs("pg_ctlcluster"), pytest.mark.slow]
 

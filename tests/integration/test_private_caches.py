@@ -6,11 +6,11 @@ from urllib.error import HTTPError
 
 import pytest
 
-from tests.cassandra_server import to_flags
 from tests.integration.process import refused, serving, until_waiting
-from tests.needs import needs
-from tests.redis_server import RedisProcess
-from tests.waiting import wait_until
+from tests.support.cassandra_server import to_flags
+from tests.support.needs import needs
+from tests.support.redis_server import RedisProcess
+from tests.support.waiting import wait_until
 
 pytestmark = [needs("java", "mvn", "redis-server"), pytest.mark.extended, pytest.mark.timeout(480)]
 

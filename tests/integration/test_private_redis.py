@@ -17,10 +17,10 @@ from cqs.cache.redis.url import parse
 from cqs.errors import CannotStart
 from cqs.runtime import redis_process
 from cqs.runtime.redis_process import PrivateRedis
-from tests import launcher
-from tests.needs import needs
-from tests.patching import replace_in
-from tests.waiting import until
+from tests.support import launcher
+from tests.support.needs import needs
+from tests.support.patching import replace_in
+from tests.support.waiting import until
 
 pytestmark = needs("redis-server")
 

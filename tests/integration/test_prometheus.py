@@ -20,9 +20,9 @@ import pytest
 from deploy.cluster.ports import free_ports
 from tests.integration.certificates import make_certificate, tls_flags
 from tests.integration.process import ROOT, Served, serving
-from tests.needs import needs
+from tests.support.needs import needs
+from tests.support.waiting import wait_until
 from tests.unit.deploy.test_monitoring import FIRST_SCREEN, LINES_MAX, PANELS
-from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 

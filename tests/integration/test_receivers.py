@@ -16,8 +16,8 @@ from cqs.cli import cli
 from tests.integration.process import serving
 from tests.integration.signed import KEYS, client, signed_server
 from tests.integration.test_webhook_access import connect
-from tests.receiver import Receiver
-from tests.waiting import wait_until
+from tests.support.receiver import Receiver
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 AWS = "https://sns.eu-south-2.amazonaws.com"

@@ -20,11 +20,11 @@ from cqs.client import CallFailed, Client
 from cqs.store.cassandra import Options
 from deploy.cluster.api_node import ApiNode
 from deploy.cluster.redis_process import RedisProcess
-from tests import launcher
-from tests.cassandra_server import free_ports, to_flags
 from tests.integration.process import serving
-from tests.needs import needs
-from tests.waiting import wait_until
+from tests.support import launcher
+from tests.support.cassandra_server import free_ports, to_flags
+from tests.support.needs import needs
+from tests.support.waiting import wait_until
 
 pytestmark = [needs("java", "mvn", "redis-server"), pytest.mark.slow, pytest.mark.timeout(480)]
 PASSWORD = "hunter2"

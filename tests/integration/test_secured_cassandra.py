@@ -20,14 +20,14 @@ from deploy.cluster.api_node import ApiNode
 from spark_jobs.common.errors import NoStore
 from spark_jobs.stores.cassandra import Keyspace
 from spark_jobs.stores.cassandra_slices import list_shards
-from tests import launcher
-from tests.cassandra_server import Ring, Tuning, free_ports, options_of
 from tests.contract.cassandra.home import SECONDS_MAX, ask
 from tests.crash.raw_client import RawClient
 from tests.integration.certificates import make_certificate
 from tests.integration.doctor_case import doctor
-from tests.needs import needs
-from tests.proxy import End, Proxy
+from tests.support import launcher
+from tests.support.cassandra_server import Ring, Tuning, free_ports, options_of
+from tests.support.needs import needs
+from tests.support.proxy import End, Proxy
 
 pytestmark = [needs("java", "mvn"), pytest.mark.extended]
 SECURED = """

@@ -19,9 +19,9 @@ from deploy.cluster.ports import free_ports
 from deploy.cluster.redis_process import RedisProcess
 from tests.integration.doctor_case import doctor
 from tests.integration.process import serving
-from tests.needs import needs
-from tests.tls import issue
-from tests.waiting import wait_until
+from tests.support.needs import needs
+from tests.support.tls import issue
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.slow, needs("redis-server")]
 KINDS = {

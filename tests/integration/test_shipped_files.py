@@ -9,8 +9,8 @@ from fnmatch import fnmatch
 
 import pytest
 
-from tests import wheel
 from tests.integration.process import ROOT
+from tests.support import wheel
 from tests.unit.sources import sources
 
 pytestmark = pytest.mark.slow

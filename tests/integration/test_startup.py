@@ -13,8 +13,8 @@ import pytest
 
 from cqs.store.sqlite.data_dir import LOCK_NAME
 from tests.integration.process import ROOT, START_S_MAX, serving, serving_by
-from tests.processes import children_of, command_of, runs
-from tests.waiting import wait_until
+from tests.support.processes import children_of, command_of, runs
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 

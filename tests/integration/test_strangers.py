@@ -5,7 +5,7 @@ import json
 import pytest
 
 from tests.compat.server import Server
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 STRANGER = {"X-Forwarded-For": "192.0.2.7"}

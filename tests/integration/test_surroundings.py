@@ -16,8 +16,8 @@ from deploy.cluster.ports import free_ports
 from deploy.cluster.redis_process import RedisProcess
 from tests.contract.sqlite.home import fill, small_disk
 from tests.integration.process import Served, command, lines_until_serving, refused, serving
-from tests.needs import needs
-from tests.waiting import wait_until
+from tests.support.needs import needs
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 

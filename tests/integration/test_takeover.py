@@ -16,8 +16,8 @@ from tests.drills.node_faults import FAKETIME
 from tests.integration.process import serving
 from tests.integration.test_forwarding import read_metric, start_both
 from tests.integration.test_pair import OTHER_KEY, postgres, run, settings, start, until_active  # noqa: F401
-from tests.needs import absent, needs
-from tests.waiting import wait_until
+from tests.support.needs import absent, needs
+from tests.support.waiting import wait_until
 
 # ruff: noqa: F811
 pytestmark = [needs("pg_ctlcluster"), pytest.mark.extended]

@@ -25,9 +25,9 @@ from cqs.client import Client, Keys
 from cqs.errors import CannotStart, ConfigError, CqsError
 from cqs.testing import Server
 from tests.integration.process import until_waiting
-from tests.processes import children_of, runs
 from tests.sdk.behaviour.talk import arn, bodies, counts, receive, refused, send, send_to_group
-from tests.waiting import wait_until
+from tests.support.processes import children_of, runs
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 

@@ -24,11 +24,11 @@ import pytest
 from cqs.config import load
 from cqs.errors import ConfigError
 from cqs.runtime.tls import Certificate
-from tests import launcher
 from tests.integration.certificates import connected, make_certificate, serial_of, tls_flags
 from tests.integration.process import ROOT, START_S_MAX, Served, command, lines_until_serving, serving, until_waiting
 from tests.integration.signed import KEYS, LANES, OURS, THEIRS, client, said, signed_server
-from tests.waiting import wait_until
+from tests.support import launcher
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 

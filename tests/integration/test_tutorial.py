@@ -13,9 +13,9 @@ from pathlib import Path
 
 import pytest
 
-from tests import wheel
 from tests.integration.process import ROOT
 from tests.integration.transcript import is_as_shown, read_steps
+from tests.support import wheel
 
 pytestmark = pytest.mark.slow
 

@@ -21,9 +21,9 @@ from tests.contract.redis.test_eviction import flood
 from tests.contract.redis.world import admin_of
 from tests.integration.doctor_case import doctor
 from tests.integration.process import refused, serving
-from tests.needs import needs
-from tests.s3_server import write_certificates
-from tests.waiting import wait_until
+from tests.support.needs import needs
+from tests.support.s3_server import write_certificates
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.slow, needs("redis-server")]
 

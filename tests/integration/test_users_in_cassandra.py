@@ -12,8 +12,8 @@ from cqs.cli import cli
 from cqs.store.cassandra import Options
 from tests.integration.process import refused, serving
 from tests.integration.signed import client, said
-from tests.needs import needs
-from tests.waiting import wait_until
+from tests.support.needs import needs
+from tests.support.waiting import wait_until
 
 pytestmark = [needs("java", "mvn"), pytest.mark.slow]
 MASTER_KEY = "A" * 43 + "="

@@ -16,10 +16,10 @@ from urllib.request import urlopen
 import pytest
 
 from deploy.cluster.ports import ends_with_parent
-from tests.cassandra_server import brief_java
 from tests.integration.process import ROOT
 from tests.integration.transcript import is_as_shown, read_steps
-from tests.needs import needs
+from tests.support.cassandra_server import brief_java
+from tests.support.needs import needs
 
 pytestmark = [needs("java", "mvn", "redis-server", "curl"), pytest.mark.timeout(900), pytest.mark.extended]
 

@@ -16,8 +16,8 @@ from botocore.exceptions import ClientError
 
 from tests.integration.process import refused, serving
 from tests.integration.signed import KEYS, said, signed_server
-from tests.receiver import Receiver
-from tests.waiting import wait_until
+from tests.support.receiver import Receiver
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 

@@ -15,8 +15,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.processes import children_of, runs
-from tests.waiting import wait_until
+from tests.support.processes import children_of, runs
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 

@@ -21,14 +21,14 @@ import pytest
 from cqs.events import EventName
 from cqs.journal.files import find_files
 from cqs.store.cassandra import Options
-from tests import launcher
-from tests.cassandra_server import to_flags
 from tests.integration.certificates import connected, make_certificate, serial_of, tls_flags
 from tests.integration.process import ROOT, START_S_MAX, Served, refused, serving
-from tests.needs import needs
-from tests.processes import children_of, name_of, runs
+from tests.support import launcher
+from tests.support.cassandra_server import to_flags
+from tests.support.needs import needs
+from tests.support.processes import children_of, name_of, runs
+from tests.support.waiting import wait_until
 from tests.unit.journal.bench import lines_of
-from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 

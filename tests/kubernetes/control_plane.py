@@ -13,9 +13,9 @@ from pathlib import Path
 from tests.hosts.network import Network
 from tests.kubernetes.api import Api
 from tests.kubernetes.certificates import create_certificate
-from tests.needs import absent
 from tests.sdk.toolchains import kubernetes_folder
-from tests.waiting import wait_until
+from tests.support.needs import absent
+from tests.support.waiting import wait_until
 
 PROGRAMS = "etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "helm"
 

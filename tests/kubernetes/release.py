@@ -23,8 +23,8 @@ from tests.kubernetes.control_plane import ControlPlane
 from tests.kubernetes.kubelet import Kubelets
 from tests.kubernetes.pod_worker import PodWorker
 from tests.kubernetes.proxy import Proxy
+from tests.support.waiting import wait_until
 from tests.unit.sources import ROOT
-from tests.waiting import wait_until
 
 SYNC_S = 1
 WAIT_S = 240

@@ -11,7 +11,7 @@ from tests.hosts.setups import needs_network
 from tests.kubernetes.api import is_deleted, is_ready
 from tests.kubernetes.probe import is_answering
 from tests.kubernetes.traffic import Traffic
-from tests.needs import needs
+from tests.support.needs import needs
 
 pytestmark = [pytest.mark.extended, pytest.mark.timeout(900), needs_network, needs("openssl")]
 

@@ -12,7 +12,7 @@ from typing import Any
 from botocore.exceptions import BotoCoreError, ClientError
 
 from deploy.cluster.started import Started
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 ROUND_PAUSE_S = 0.5
 BACKLOG = 5

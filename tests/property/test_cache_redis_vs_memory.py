@@ -37,9 +37,9 @@ from cqs.pool import Pool, Selection, TenantLimits, pack_sequence
 from cqs.sharding.shard import Shard
 from cqs.testing.clock import ManualClock
 from tests.contract.redis import keys as redis_keys
-from tests.needs import needs
 from tests.property.cache_twins import Twins
-from tests.redis_server import RedisProcess, server_at
+from tests.support.needs import needs
+from tests.support.redis_server import RedisProcess, server_at
 
 pytestmark = needs("redis-server")
 

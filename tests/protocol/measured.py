@@ -16,8 +16,8 @@ from cqs.api.http.metrics_page import build_metrics_apps
 from cqs.event_listener import CompositeListener
 from cqs.metrics.node import NodeMetrics
 from cqs.node.statistics import Sampler
-from tests.engine import Bench, make_bench
 from tests.protocol.world import Answer, ApiHarness, Door, make_world
+from tests.support.engine import Bench, make_bench
 
 OPENMETRICS = "application/openmetrics-text; version=1.0.0"
 

@@ -13,8 +13,8 @@ import pytest
 from cqs.api.http.acceptors import Acceptor, TlsAcceptor
 from cqs.api.http.connections import Connections
 from cqs.api.http.limits import DEFAULT_LIMITS
-from tests.tls import Certificate, certificate
-from tests.waiting import eventually
+from tests.support.tls import Certificate, certificate
+from tests.support.waiting import eventually
 
 
 class Named(asyncio.Protocol):

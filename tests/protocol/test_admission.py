@@ -16,12 +16,12 @@ from cqs.limits import MESSAGE_SIZE_MAX
 from cqs.service.topics import fan_out
 from cqs.util.coalescer import BYTES_MAX
 from cqs.util.fair_semaphore import FairSemaphore, Permit
-from tests.engine import make_bench
 from tests.protocol.test_unread_answers import BOTH_LANES
 from tests.protocol.wire import wire
 from tests.protocol.world import FIFO, STANDARD, json_request, make_world, read_answer, until_waiting
+from tests.support.engine import make_bench
+from tests.support.waiting import eventually
 from tests.unit.service.topics.publishing import create_topic, listen
-from tests.waiting import eventually
 
 LARGE = "." * 1_000_000
 RECEIVE_TEN = wire(json_request("ReceiveMessage", b'{"QueueUrl":"/000000000000/orders","MaxNumberOfMessages":10}'))

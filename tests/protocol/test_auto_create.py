@@ -12,9 +12,9 @@ from cqs.cli import cli
 from cqs.queue import QueueName
 from cqs.service.engine import Tuning
 from cqs.testing import Server
-from tests.engine import make_bench
 from tests.protocol.case import Meaning, by_name
 from tests.protocol.world import BASE, ApiHarness, make_world
+from tests.support.engine import make_bench
 from tests.unit.api.signed_world import make_signed_world, said
 from tests.unit.auth.auth_node import OURS
 

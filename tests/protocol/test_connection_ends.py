@@ -34,8 +34,8 @@ from cqs.clock import SystemClock
 from cqs.errors import NotServing, ServiceUnavailable
 from tests.protocol.wire import POLL, PROBE, wire
 from tests.protocol.world import ANSWER_S_MAX, STANDARD, json_request, make_world, until_waiting
-from tests.tls import certificate
-from tests.waiting import eventually
+from tests.support.tls import certificate
+from tests.support.waiting import eventually
 
 SEND = wire(json_request("SendMessage", json.dumps({"QueueUrl": STANDARD, "MessageBody": "x"}).encode()))
 RECEIVE = wire(json_request("ReceiveMessage", json.dumps({"QueueUrl": STANDARD}).encode()))

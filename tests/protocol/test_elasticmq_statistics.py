@@ -11,8 +11,8 @@ from cqs.api.request import Request
 from cqs.identity import Mode
 from cqs.service.engine import Tuning
 from cqs.sharding.shard import shard_of
-from tests.engine import make_bench
 from tests.protocol.world import STANDARD, headers_of, make_world
+from tests.support.engine import make_bench
 from tests.unit.api.signed_world import URL, make_signed_world
 
 

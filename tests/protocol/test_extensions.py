@@ -15,10 +15,10 @@ from cqs.errors import CacheUnavailable, StoreUnavailable
 from cqs.event_listener import CompositeListener
 from cqs.node.statistics import Sampler
 from cqs.store.interface import StoreHost, StoreReport
-from tests.cluster import two_datacenters, unserved
-from tests.engine import Bench, make_bench
 from tests.protocol.extension_world import refused, told, world_with
 from tests.protocol.world import STANDARD, headers_of, json_request, make_world, read_answer, wire_of
+from tests.support.cluster import two_datacenters, unserved
+from tests.support.engine import Bench, make_bench
 from tests.unit.sources import ROOT
 
 OWN = [operation.name for operation in EXTENSIONS if operation.name not in ("ListQueues", "GetQueueAttributes")]

@@ -13,7 +13,7 @@ from cqs.api.http.limits import HttpLimits
 from cqs.api.http.server import HttpServer
 from cqs.api.http.site import Site
 from tests.protocol.world import make_world, read_answer
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 GET = b"GET %s HTTP/1.1\r\nHost: a\r\n\r\n"
 

@@ -14,7 +14,7 @@ from cqs.transfer.copying import to_import_entry
 from tests.protocol.test_admission import stall
 from tests.protocol.test_pools import HOUR_MS, Jobs, to_wire
 from tests.protocol.world import make_world
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 
 @pytest.fixture

@@ -1,7 +1,7 @@
 """The attempts of real calls reach the journal."""
 
-from tests.engine import make_bench
 from tests.protocol.test_repeated_receives import Consumer, answered
+from tests.support.engine import make_bench
 from tests.unit.journal.bench import JournalBench
 
 

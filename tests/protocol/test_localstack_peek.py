@@ -11,8 +11,8 @@ from cqs.api.request import Request
 from cqs.identity import Mode
 from cqs.service import peek
 from cqs.service.engine import Tuning
-from tests.engine import make_bench
 from tests.protocol.world import FIFO, STANDARD, code_of, form_request, headers_of, json_request, make_world
+from tests.support.engine import make_bench
 from tests.unit.api.signed_world import URL, make_signed_world
 from tests.unit.auth.auth_node import OURS
 

@@ -21,7 +21,7 @@ from tests.protocol.world import (
     until_waiting,
     wire_of,
 )
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 POLL = json_request(
     "ReceiveMessage",

@@ -12,7 +12,7 @@ import pytest
 from cqs.api.http.limits import HttpLimits
 from cqs.api.http.memory_budget import UNCOUNTED_BYTES
 from tests.protocol.world import ANSWER_S_MAX, STANDARD, Answer, Door, make_world, read_answer, until_waiting
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 Client = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 ROOM = 1_000_000

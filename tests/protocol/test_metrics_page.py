@@ -16,9 +16,9 @@ from cqs.service import queues, visibility
 from cqs.service.message_rules import MessageInput
 from cqs.service.pools import tenants
 from cqs.service.send import send_batch
-from tests.engine import ACCOUNT, make_bench
 from tests.protocol.measured import measured
 from tests.protocol.world import make_world
+from tests.support.engine import ACCOUNT, make_bench
 
 QUEUE = '{queue="orders"}'
 OTHER = '{queue="_other"}'

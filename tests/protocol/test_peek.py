@@ -10,9 +10,9 @@ import pytest
 from cqs.cache.interface import State
 from cqs.errors import StoreUnavailable
 from cqs.service.peek import Filter, peek
-from tests.engine import make_bench
 from tests.protocol.extension_world import peeked, refused, told, world_with
 from tests.protocol.world import FIFO, STANDARD, make_world
+from tests.support.engine import make_bench
 
 TEXT = {"DataType": "String", "StringValue": "blue"}
 

@@ -25,9 +25,9 @@ from cqs.service import queues
 from cqs.service.engine import Tuning
 from cqs.sharding.shard import shard_of
 from cqs.util.fair_semaphore import Permit
-from tests.engine import make_bench, spy_on_commits
 from tests.protocol.world import BASE, code_of, headers_of, json_request, make_world
-from tests.waiting import eventually, yield_until
+from tests.support.engine import make_bench, spy_on_commits
+from tests.support.waiting import eventually, yield_until
 
 
 class Connection:

@@ -9,10 +9,10 @@ import pytest
 
 from cqs.errors import StoreBehind, StoreUnavailable
 from cqs.store.interface import Wanted
-from tests.cluster import two_nodes
 from tests.protocol.test_pipeline import Site, list_codes
 from tests.protocol.world import headers_of
-from tests.waiting import yield_a_while, yield_until
+from tests.support.cluster import two_nodes
+from tests.support.waiting import yield_a_while, yield_until
 
 
 async def prepare_calls(site, node, queue):

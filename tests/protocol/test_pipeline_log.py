@@ -18,7 +18,7 @@ from cqs.api.dispatch import LINES_PER_SECOND
 from cqs.errors import AccessDenied, RequestThrottled, StoreUnavailable
 from tests.protocol.test_pipeline import Connection, Site, list_codes, park
 from tests.protocol.world import BASE, headers_of, json_request
-from tests.waiting import yield_until
+from tests.support.waiting import yield_until
 
 ACCOUNT = "000000000000"
 

@@ -12,9 +12,9 @@ from cqs.service.engine import Tuning
 from cqs.service.pools import rules as pool_rules
 from cqs.service.receive import ReceiveRequest, receive
 from cqs.sharding.shard import shard_of
-from tests.engine import ACCOUNT, make_bench
 from tests.protocol.world import make_world
-from tests.waiting import yield_until
+from tests.support.engine import ACCOUNT, make_bench
+from tests.support.waiting import yield_until
 
 HOUR_MS = 3_600_000
 

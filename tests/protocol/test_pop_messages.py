@@ -7,10 +7,10 @@ import asyncio
 import pytest
 
 from cqs.service.engine import Tuning
-from tests.engine import make_bench
 from tests.protocol.extension_world import refused, told, world_with
 from tests.protocol.world import FIFO, make_world
-from tests.waiting import yield_until
+from tests.support.engine import make_bench
+from tests.support.waiting import yield_until
 
 SINGLE = {"cqs:delivery": "single"}
 

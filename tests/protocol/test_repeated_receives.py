@@ -6,10 +6,10 @@ import pytest
 
 from cqs.service.engine import Tuning
 from cqs.sharding.shard import shard_of
-from tests.cluster import two_nodes
-from tests.engine import make_bench
 from tests.protocol.test_pipeline import Site
-from tests.waiting import eventually
+from tests.support.cluster import two_nodes
+from tests.support.engine import make_bench
+from tests.support.waiting import eventually
 
 KINDS = {"plain": {}, "q.fifo": {}, "fair": {}, "pool": {"cqs:pool": "true"}, "sharded": {"cqs:shards": "4"}}
 

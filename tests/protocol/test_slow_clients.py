@@ -11,7 +11,7 @@ from cqs.api.http.connection import Connection
 from cqs.api.http.fast_path import FastConnection
 from cqs.api.http.limits import HttpLimits
 from tests.protocol.world import ANSWER_S_MAX, Door, make_world, read_answer
-from tests.waiting import eventually
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.usefixtures("looks_often")
 SHORT_S = 0.05

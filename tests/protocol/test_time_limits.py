@@ -8,7 +8,7 @@ import json
 import pytest
 
 from tests.protocol.world import FIFO, STANDARD, code_of, headers_of, make_world, until_waiting
-from tests.waiting import yield_until
+from tests.support.waiting import yield_until
 
 
 async def call(world, action, url, **members):

@@ -12,8 +12,8 @@ import pytest
 
 from cqs.api.http.limits import DEFAULT_LIMITS
 from cqs.api.http.tls import TlsTransport
-from tests.tls import certificate
-from tests.waiting import eventually
+from tests.support.tls import certificate
+from tests.support.waiting import eventually
 
 
 class Sink(asyncio.Protocol):

@@ -11,8 +11,8 @@ from cqs.metrics.workers import gathered
 from cqs.service.topics import subscriptions, topics
 from cqs.service.topics.publish import Origin, publish
 from cqs.topic import Notification, TopicName
-from tests.engine import ACCOUNT
 from tests.protocol.measured import measured, samples_of
+from tests.support.engine import ACCOUNT
 
 
 async def publish_to(engine, name, message="x", **more):

@@ -6,10 +6,10 @@ import pytest
 
 from cqs.api.errors import HttpError
 from cqs.api.http.framing import HeadReader
-from tests.collector import collector_off, lives
 from tests.protocol.wire import POLL, answer
 from tests.protocol.world import make_world, until_waiting
-from tests.waiting import eventually
+from tests.support.collector import collector_off, lives
+from tests.support.waiting import eventually
 
 PIECE = bytes(100_000)
 

@@ -12,10 +12,10 @@ from cqs.api.http.connection import Connection
 from cqs.api.http.exchange import Exchange
 from cqs.api.http.limits import HttpLimits
 from cqs.api.http.memory_budget import UNCOUNTED_BYTES
-from tests.collector import collector_off, lives
 from tests.protocol.wire import POLL, PROBE, answer, wire
 from tests.protocol.world import ANSWER_S_MAX, ApiHarness, Door, json_request, make_world, until_waiting
-from tests.waiting import eventually
+from tests.support.collector import collector_off, lives
+from tests.support.waiting import eventually
 
 BODY_SIZE = 1_000_000
 BUFFER = 4_096

@@ -21,7 +21,7 @@ from cqs.service.receive import ReceiveRequest, receive
 from cqs.util.frames import framed
 from tests.protocol.measured import Measured, measured_bench
 from tests.protocol.world import make_world
-from tests.waiting import yield_until
+from tests.support.waiting import yield_until
 
 
 @pytest.fixture(autouse=True)

@@ -30,8 +30,8 @@ from cqs.api.request import Headers, Reply, Request, RequestIds
 from cqs.api.urls import BaseUrls
 from cqs.queue import Queue
 from cqs.service.engine import Tuning
-from tests.engine import Bench, make_bench
-from tests.waiting import eventually
+from tests.support.engine import Bench, make_bench
+from tests.support.waiting import eventually
 
 HOST = "localhost:9324"
 BASE = f"http://{HOST}/000000000000"

@@ -16,13 +16,13 @@ import pytest
 from botocore.config import Config
 
 from cqs.store.cassandra import schema
-from tests.cassandra_server import options_of, to_flags
-from tests.needs import needs
-from tests.postgres_server import create_database, run_postgres
 from tests.sdk.interpreters import query_python
 from tests.sdk.query_client import QueryBridge, QueryClient
 from tests.sdk.server_process import ServerProcess
 from tests.sdk.sharded import SHARDED, give_shards
+from tests.support.cassandra_server import options_of, to_flags
+from tests.support.needs import needs
+from tests.support.postgres_server import create_database, run_postgres
 
 ACCOUNT = "000000000000"
 POSTGRES = "postgres_host"

@@ -4,7 +4,7 @@
     CQS_AWSCLI          the `aws` command
     CQS_CELERY_PYTHON   a Python with celery[sqs]; by default the one that runs the tests
 
-If one is missing, the test is skipped as in tests/needs.py.
+If one is missing, the test is skipped as in tests/support/needs.py.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ import sys
 from functools import cache
 from pathlib import Path
 
-from tests.needs import absent
+from tests.support.needs import absent
 
 _ROOT = Path(__file__).parents[2]
 

@@ -10,8 +10,8 @@ from pathlib import Path
 
 from deploy.cluster.ports import free_ports
 from deploy.cluster.process import is_answering
-from tests import launcher
-from tests.launcher import ROOT, START_S_MAX
+from tests.support import launcher
+from tests.support.launcher import ROOT, START_S_MAX
 
 _STOP_S_MAX = 60.0
 

@@ -17,7 +17,6 @@ from pathlib import Path
 
 from benchmarks.running import stop_on_signals
 from deploy.cluster.guardrails import LOGIN_FLAGS, describe_complaints
-from tests.cassandra_server import Ring, Tuning
 from tests.drills.drills import Drill
 from tests.drills.faults import nothing
 from tests.drills.history import BATCH
@@ -28,6 +27,7 @@ from tests.soak import plot
 from tests.soak.figures import build_panels, describe_growth
 from tests.soak.load import SoakLoad, SoakRun
 from tests.soak.soak import Soak, SoakPlace
+from tests.support.cassandra_server import Ring, Tuning
 
 SAMPLES = 180
 OVERTIME_S = 1_200

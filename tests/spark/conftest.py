@@ -15,7 +15,7 @@ from pyspark.sql import SparkSession
 
 from spark_jobs.common.session import SMALL, start_session
 from spark_jobs.stores.cassandra import connector_settings
-from tests.needs import missing_programs, needs
+from tests.support.needs import missing_programs, needs
 
 _PARTITIONS = "spark.sql.shuffle.partitions"
 _MARKS = (

@@ -1,4 +1,4 @@
-"""What `spark-submit` needs to read `s3a://` URLs from the server of `tests.s3_server.serve_s3`.
+"""What `spark-submit` needs to read `s3a://` URLs from the server of `tests.support.s3_server.serve_s3`.
 
 hadoop-aws must have the version of PySpark's Hadoop. Maven fetches it once, with an AWS SDK of about 650 MB.
 """
@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pyspark
 
-from tests.s3_server import S3Server
+from tests.support.s3_server import S3Server
 
 _FETCH_S_MAX = 400
 _GOAL = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:build-classpath"

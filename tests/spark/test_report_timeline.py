@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from cqs.audit.statement import Statement
 from spark_jobs.report.timeline import render_timeline
-from tests.statements import LOST_ID, build_month
+from tests.support.statements import LOST_ID, build_month
 
 
 def test_the_report_links_each_column_to_its_messages():

@@ -14,7 +14,7 @@ from pyspark import java_gateway
 from spark_jobs import cli
 from spark_jobs.common.errors import JobError
 from spark_jobs.common.session import NO_CONNECT, start_session
-from tests.needs import needs
+from tests.support.needs import needs
 from tests.unit.sources import ROOT
 
 HOME = Path(pyspark.__file__).parent

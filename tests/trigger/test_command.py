@@ -10,9 +10,9 @@ import sys
 
 import pytest
 
-from tests import launcher
 from tests.sdk import toolchains
-from tests.waiting import wait_until
+from tests.support import launcher
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.extended
 APP = """

@@ -14,9 +14,9 @@ import pytest
 
 from cqs.client import Client
 from cqs.trigger import Mapping, run_until_idle
-from tests import needs
 from tests.sdk import toolchains
-from tests.waiting import wait_until
+from tests.support import needs
+from tests.support.waiting import wait_until
 
 ISOLATED = ("unshare", "--map-root-user", "--net", "--pid", "--fork", "--kill-child")
 APP = """

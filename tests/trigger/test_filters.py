@@ -9,8 +9,8 @@ import pytest
 
 from cqs.errors import ConfigError
 from cqs.trigger.events import Filters
-from tests.needs import needs
 from tests.sdk import toolchains
+from tests.support.needs import needs
 
 THERE, ABSENT = [{"exists": True}], [{"exists": False}]
 VERDICTS = [

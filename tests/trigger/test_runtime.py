@@ -10,8 +10,8 @@ from structlog.testing import capture_logs
 
 from cqs.errors import ConfigError
 from cqs.trigger import read_template, run_until_idle, running
+from tests.support.waiting import until
 from tests.trigger.test_urls import port, serve  # noqa: F401
-from tests.waiting import until
 
 TEMPLATE = """
 Transform: AWS::Serverless-2016-10-31

@@ -11,7 +11,7 @@ from structlog.testing import capture_logs
 
 from cqs.trigger import Mapping, running, source
 from cqs.trigger.functions import Unavailable
-from tests.waiting import until
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.slow
 INVOKE = "/2015-03-31/functions/brew/invocations"

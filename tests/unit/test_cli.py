@@ -16,7 +16,7 @@ from cqs import __version__, cli_reference
 from cqs.cli import cli, main
 from cqs.config.settings import settings
 from cqs.util.interrupt import loading
-from tests.patching import replace_in
+from tests.support.patching import replace_in
 
 ROOT = Path(__file__).parents[2]
 

@@ -1,5 +1,5 @@
 """No test replaces a function of the standard library for the whole process: a thread that an earlier test left behind
-may call it. `tests.patching` replaces it for one module. tests/conftest.py keeps intrusive libraries out."""
+may call it. `tests.support.patching` replaces it for one module. tests/conftest.py keeps intrusive libraries out."""
 
 import ast
 import inspect
@@ -10,7 +10,7 @@ import sys
 
 import pytest
 
-from tests.patching import replace_in
+from tests.support.patching import replace_in
 from tests.unit.sources import ROOT
 
 _PATCHES = re.compile(r"(\w+\.)?(setattr|delattr|patch|patch\.object)")

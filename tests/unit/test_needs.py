@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from tests import needs
+from tests.support import needs
 from tests.unit.sources import ROOT, sources
 
 _SKIP = re.compile(r"pytest\.(skip|importorskip|mark\.skip\w*|xfail|mark\.xfail)\b")
@@ -34,7 +34,7 @@ def test_no_other_way_to_skip_is_used() -> None:
     """Any other skip would also skip in CI."""
     others = [source.path for source in sources("tests") if _SKIP.search(source.text)]
 
-    assert others == ["tests/needs.py", "tests/unit/test_needs.py"]
+    assert others == ["tests/support/needs.py", "tests/unit/test_needs.py"]
 
 
 def test_what_tests_need_is_brought_to_ci() -> None:

@@ -16,8 +16,8 @@ from tests.__main__ import main
 from tests.drills.report import MANUAL
 from tests.parts import PARTS, find_part
 from tests.soak.plot import IN_MANUAL
+from tests.support.waiting import wait_until
 from tests.tiers import MAIN_JOBS, TIERS
-from tests.waiting import wait_until
 
 ROOT = Path(__file__).parents[2]
 

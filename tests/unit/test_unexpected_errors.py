@@ -13,8 +13,8 @@ from cqs.service import revisibility
 from cqs.sharding.shard import shard_of
 from cqs.testing.clock import ManualClock
 from cqs.util.loops import DONE, Loop
-from tests.cluster import Town
-from tests.engine import make_bench, no_pause, sleeping
+from tests.support.cluster import Town
+from tests.support.engine import make_bench, no_pause, sleeping
 
 pytestmark = pytest.mark.parametrize("broken", [0, 1])
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.waiting import eventually, until, wait_until, yield_until
+from tests.support.waiting import eventually, until, wait_until, yield_until
 
 
 async def test_each_form_returns_the_first_true_result():

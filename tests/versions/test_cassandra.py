@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.needs import absent, needs
 from tests.sdk.toolchains import ROOT, java_11_folder
+from tests.support.needs import absent, needs
 
 pytestmark = [needs("java", "mvn"), pytest.mark.extended, pytest.mark.timeout(1_800)]
 

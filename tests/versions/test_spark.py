@@ -6,8 +6,8 @@ import sys
 
 import pytest
 
-from tests.needs import needs
 from tests.sdk.toolchains import ROOT, run
+from tests.support.needs import needs
 
 pytestmark = [needs("java"), pytest.mark.extended, pytest.mark.timeout(1_800)]
 SELECTION = (

@@ -9,8 +9,8 @@ import sys
 
 import pytest
 
-from tests.needs import absent
 from tests.sdk.toolchains import ROOT
+from tests.support.needs import absent
 from tests.versions.environments import create_environment, install_image_python, pin_floors
 
 pytestmark = [pytest.mark.extended, pytest.mark.timeout(1_800)]

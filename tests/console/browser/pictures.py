@@ -27,8 +27,8 @@ from cqs.service.by_id import discard
 from cqs.service.receive import Delivery
 from tests.console.browser.conftest import ARGUMENTS
 from tests.console.desk import Desk, make_desk
-from tests.engine import ACCOUNT, Bench
 from tests.protocol.measured import measured_bench
+from tests.support.engine import ACCOUNT, Bench
 
 IMAGES = Path(__file__).parents[3] / "docs" / "images"
 SIZE = {"width": 1280, "height": 840}

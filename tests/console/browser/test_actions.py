@@ -15,8 +15,8 @@ from playwright.sync_api import Page, expect
 from cqs.commands.endpoint import client_of
 from tests.console.browser.eye import Eye
 from tests.console.browser.world import ACCOUNT, client, make_queue, own, send
-from tests.needs import needs
 from tests.sdk.server_process import ServerProcess
+from tests.support.needs import needs
 
 pytestmark = [needs("chromium"), pytest.mark.extended]
 

@@ -11,8 +11,8 @@ from playwright.sync_api import expect
 
 from tests.console.browser.eye import PHONE, Eye
 from tests.console.browser.world import ACCOUNT, client, make_queue
-from tests.needs import needs
 from tests.sdk.server_process import ServerProcess
+from tests.support.needs import needs
 
 pytestmark = [needs("chromium", "npm"), pytest.mark.extended]
 

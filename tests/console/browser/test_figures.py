@@ -10,8 +10,8 @@ import pytest
 from tests.console.browser.eye import Eye
 from tests.console.browser.test_walk import list_paths
 from tests.console.browser.world import fill, own
-from tests.needs import needs
 from tests.sdk.server_process import ServerProcess
+from tests.support.needs import needs
 
 pytestmark = needs("chromium")
 

@@ -10,8 +10,8 @@ from playwright.sync_api import Page, expect
 
 from tests.console.browser.eye import Eye
 from tests.console.browser.world import ACCOUNT, client
-from tests.needs import needs
 from tests.sdk.server_process import ServerProcess
+from tests.support.needs import needs
 
 pytestmark = [needs("chromium"), pytest.mark.extended]
 

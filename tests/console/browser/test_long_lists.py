@@ -9,8 +9,8 @@ from playwright.sync_api import expect
 
 from tests.console.browser.eye import DESK, PHONE, PICTURES
 from tests.console.browser.world import ACCOUNT, client, make_queue, own, send
-from tests.needs import needs
 from tests.sdk.server_process import ServerProcess
+from tests.support.needs import needs
 
 pytestmark = [needs("chromium", "npm"), pytest.mark.extended]
 IS_FOCUS_SEEN = """() => {

@@ -11,7 +11,7 @@ from playwright.sync_api import Page, Route, expect
 
 from tests.console.browser.eye import PHONE, Eye
 from tests.console.browser.world import ACCOUNT, make_queue, own, send
-from tests.needs import needs
+from tests.support.needs import needs
 
 pytestmark = [needs("chromium"), pytest.mark.extended]
 

@@ -12,12 +12,12 @@ import pytest
 from playwright.sync_api import expect
 
 from cqs.store.cassandra import schema
-from tests.cassandra_server import Ring, options_of
 from tests.console.browser.eye import DESK, PHONE, Eye
 from tests.console.browser.test_actions import flash
 from tests.console.browser.world import make_queue, send
 from tests.integration.test_redis_servers import Cluster, name_of, running_cluster
-from tests.needs import needs
+from tests.support.cassandra_server import Ring, options_of
+from tests.support.needs import needs
 
 pytestmark = [needs("chromium", "java", "mvn", "redis-server"), pytest.mark.extended, pytest.mark.timeout(480)]
 

@@ -15,9 +15,9 @@ from spark_jobs.report.timeline import render_timeline
 from spark_jobs.stream.exporter import serve_figures
 from tests.console.browser.eye import DESK, NARROW
 from tests.console.browser.world import client
-from tests.needs import needs
 from tests.sdk.server_process import ServerProcess
-from tests.statements import LOST_ID, build_month
+from tests.support.needs import needs
+from tests.support.statements import LOST_ID, build_month
 
 pytestmark = [
     pytest.mark.extended,

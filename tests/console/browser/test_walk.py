@@ -13,8 +13,8 @@ from cqs.admin.routes import ROUTES, Page
 from cqs.jobs.worker_report import QUEUE
 from tests.console.browser.eye import DESK, NARROW, PHONE, Eye
 from tests.console.browser.world import ACCOUNT, client
-from tests.needs import needs
 from tests.sdk.server_process import ServerProcess
+from tests.support.needs import needs
 from tests.unit.sources import ROOT
 
 pytestmark = needs("chromium", "npm")

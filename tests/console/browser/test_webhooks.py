@@ -9,10 +9,10 @@ from playwright.sync_api import expect
 from tests.console.browser.eye import NARROW
 from tests.console.browser.test_actions import flash
 from tests.console.browser.world import ACCOUNT, client
-from tests.needs import needs
-from tests.receiver import Receiver
-from tests.subscribers import FAILURE, PASSWORD
-from tests.waiting import wait_until
+from tests.support.needs import needs
+from tests.support.receiver import Receiver
+from tests.support.subscribers import FAILURE, PASSWORD
+from tests.support.waiting import wait_until
 
 pytestmark = [needs("chromium", "npm"), pytest.mark.extended]
 TOPIC = f"/t/{ACCOUNT}/hooks"

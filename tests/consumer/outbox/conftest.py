@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 import sqlalchemy as sa
 
-from tests.needs import needs
-from tests.postgres_server import create_database, run_postgres
+from tests.support.needs import needs
+from tests.support.postgres_server import create_database, run_postgres
 
 
 @pytest.fixture(scope="session")

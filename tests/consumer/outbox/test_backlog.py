@@ -6,7 +6,7 @@ import pytest
 
 from cqs.consumer.outbox import backlog as owing
 from cqs.consumer.outbox.backlog import Backlog, Write
-from tests.waiting import until
+from tests.support.waiting import until
 
 
 def refuse():

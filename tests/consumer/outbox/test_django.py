@@ -8,9 +8,9 @@ import sys
 import pytest
 
 from tests.consumer.helpers import count_messages
-from tests.needs import needs
+from tests.support.needs import needs
+from tests.support.waiting import wait_until
 from tests.unit.sources import ROOT
-from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 POSTGRESQL = pytest.param("postgresql", marks=needs("pg_ctlcluster"))

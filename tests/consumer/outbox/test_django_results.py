@@ -3,7 +3,7 @@
 import pytest
 
 from tests.consumer.outbox.test_django_tasks import extend
-from tests.needs import needs
+from tests.support.needs import needs
 
 pytestmark = [
     pytest.mark.extended,

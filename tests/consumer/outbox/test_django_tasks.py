@@ -6,7 +6,7 @@ import pytest
 
 from tests.compat.server import HERE
 from tests.consumer.helpers import count_messages
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.extended, pytest.mark.parametrize("engine", ["sqlite"], indirect=True)]
 

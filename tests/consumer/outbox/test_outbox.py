@@ -19,8 +19,8 @@ from cqs.consumer.outbox.tables import read_clock_ms
 from cqs.consumer.sqlalchemy import SQLAlchemyOutbox, define_tables
 from cqs.errors import ConfigError
 from tests.consumer.helpers import count_messages, receive
+from tests.support.waiting import until
 from tests.unit.sources import ROOT
-from tests.waiting import until
 
 pytestmark = pytest.mark.slow
 DAY_MS = 86_400_000

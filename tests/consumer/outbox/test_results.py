@@ -19,9 +19,9 @@ from cqs.consumer.outcomes import COMPLETED, GIVEN_BACK, dead_letter
 from cqs.consumer.sqlalchemy import SQLAlchemyOutbox
 from cqs.errors import ConfigError
 from tests.consumer.helpers import count_messages
-from tests.needs import needs
+from tests.support.needs import needs
+from tests.support.waiting import until
 from tests.unit.sources import ROOT
-from tests.waiting import until
 
 pytestmark = pytest.mark.slow
 WEEK = timedelta(days=7)

@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from tests.needs import needs
+from tests.support.needs import needs
 
 pytestmark = [pytest.mark.slow, needs("pg_ctlcluster")]
 

@@ -12,10 +12,10 @@ from cqs.consumer.outbox import relay as relaying
 from cqs.consumer.outbox.tables import read_clock_ms
 from cqs.consumer.sqlalchemy import SQLAlchemyOutbox, define_results_table, define_tables
 from cqs.errors import ConfigError
-from tests.needs import needs
-from tests.postgres_server import create_database
+from tests.support.needs import needs
+from tests.support.postgres_server import create_database
+from tests.support.waiting import until
 from tests.unit.sources import ROOT
-from tests.waiting import until
 
 pytestmark = pytest.mark.slow
 on_postgresql = pytest.mark.parametrize(

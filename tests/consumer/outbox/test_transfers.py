@@ -13,9 +13,9 @@ import pytest
 
 from cqs.client import CallFailed, Client
 from tests.consumer.helpers import count_messages
-from tests.needs import needs
 from tests.sdk.server_process import ServerProcess
-from tests.waiting import wait_until
+from tests.support.needs import needs
+from tests.support.waiting import wait_until
 
 TRANSFERS, ORDERS, KILLS_OF_EACH = 10_000, 500, 5
 COMMANDS = {

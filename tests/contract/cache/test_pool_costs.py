@@ -13,8 +13,8 @@ from cqs.sharding.shard import Shard
 from cqs.testing.clock import ManualClock
 from tests.contract.cache.bench import CacheBench, of
 from tests.contract.redis.world import bench_on, cache_on
-from tests.needs import needs
-from tests.redis_server import server_at
+from tests.support.needs import needs
+from tests.support.redis_server import server_at
 
 LIMITS = {"paused": TenantLimits(is_paused=True), "full": TenantLimits(concurrency=1), "slow": TenantLimits(rate=1)}
 

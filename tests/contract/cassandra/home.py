@@ -19,8 +19,8 @@ from cqs.store.cassandra import CassandraStore, Options, schema
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.statements import Decision, Row, Write
 from cqs.testing.clock import ManualClock
-from tests.cassandra_server import as_superuser
 from tests.contract.store.home import Maker, Store
+from tests.support.cassandra_server import as_superuser
 
 SECONDS_MAX = 60
 

@@ -30,10 +30,10 @@ from cqs.store.interface import StoreHost, StoreReport
 from cqs.store.repair_status import RepairStatus
 from cqs.testing.clock import ManualClock
 from deploy.cluster.jars import IS_VERSION_4
-from tests.cassandra_server import Ring
 from tests.contract.cassandra.home import CassandraHome, OnCassandra, ask
 from tests.contract.store.home import Maker, addresses_of, described, find_oldest, held
-from tests.needs import needs
+from tests.support.cassandra_server import Ring
+from tests.support.needs import needs
 
 pytestmark = [needs("java", "mvn"), pytest.mark.slow]
 

@@ -11,11 +11,11 @@ from cqs.ids import text_of
 from cqs.layout import Layout
 from cqs.store.cassandra import CassandraStore, Options, tombstones
 from spark_jobs.stores.cassandra_slices import ROWS, SAMPLES_PER_SLICE, list_shards, read_messages
-from tests.cassandra_server import Ring
 from tests.contract.cassandra.home import OnCassandra, ask
 from tests.contract.store.home import Maker
-from tests.needs import needs
 from tests.spark.stores.keyspaces import log_in
+from tests.support.cassandra_server import Ring
+from tests.support.needs import needs
 
 
 def test_it_agrees_with_the_store() -> None:

@@ -15,7 +15,7 @@ from cqs.store.cassandra.identity import REALM, CassandraIdentities
 from cqs.store.interface import MOVE_TASKS_KEPT, MoveTask
 from tests.contract.cassandra.home import OnCassandra, ask
 from tests.contract.store.topics_suite import change, make_subscription, make_topic
-from tests.needs import needs
+from tests.support.needs import needs
 
 pytestmark = [needs("java", "mvn"), pytest.mark.extended]
 TOMBSTONES = 2_100

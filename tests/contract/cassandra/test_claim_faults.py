@@ -30,7 +30,7 @@ from cqs.testing.clock import ManualClock
 from tests.contract.cassandra.home import OnCassandra
 from tests.contract.cassandra.statement_scheduler import FAULTS, ScheduledSession, StatementScheduler
 from tests.contract.store.home import WINDOW_MS, Maker
-from tests.needs import needs
+from tests.support.needs import needs
 
 pytestmark = needs("java", "mvn")
 

@@ -21,7 +21,7 @@ from cqs.testing.clock import ManualClock
 from tests.contract.cassandra.home import CassandraHome, OnCassandra
 from tests.contract.cassandra.test_scan import Cassandra, make_scanner
 from tests.contract.store.home import Maker, described, held, lease_of
-from tests.needs import needs
+from tests.support.needs import needs
 
 MINUTE_MS, HOUR_MS = 60_000, 3_600_000
 

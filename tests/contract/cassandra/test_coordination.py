@@ -18,7 +18,7 @@ from cqs.store.coordination import Announcement, Node
 from cqs.testing.clock import ManualClock
 from tests.contract.cassandra.home import CassandraHome, OnCassandra, ask
 from tests.contract.store.coordination_suite import LONG_MS, CoordinationContract
-from tests.needs import needs
+from tests.support.needs import needs
 
 pytestmark = [needs("java", "mvn"), pytest.mark.slow]
 

@@ -7,7 +7,7 @@ from cqs.auth.key_ring import KeyRing
 from cqs.store.cassandra.global_store import CassandraGlobalStore
 from cqs.store.cassandra.identity import CassandraIdentities
 from tests.contract.cassandra.home import OnCassandra
-from tests.needs import needs
+from tests.support.needs import needs
 
 pytestmark = [needs("java", "mvn"), pytest.mark.slow]
 

@@ -26,7 +26,7 @@ from cqs.testing.clock import ManualClock
 from tests.contract.cassandra.home import LostAnswers, OnCassandra, OnTwoNodes
 from tests.contract.store.dedup_suite import send
 from tests.contract.store.home import WINDOW_MS, Maker, held
-from tests.needs import needs
+from tests.support.needs import needs
 
 pytestmark = [needs("java", "mvn"), pytest.mark.slow]
 

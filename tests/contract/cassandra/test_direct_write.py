@@ -30,11 +30,11 @@ from cqs.store.cassandra.driver.refusals import Refusals
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.driver.streams import SMALL_REQUEST_BYTES, UNANSWERED_BYTES_MAX
 from cqs.store.cassandra.statements import Write
-from tests.cassandra_driver import NO_ANSWER, REQUEST_S, Nodes, session_of
 from tests.contract.cassandra.home import SECONDS_MAX, OnCassandra
 from tests.contract.store.home import Maker, held, lease_of
-from tests.needs import needs
-from tests.waiting import yield_a_while
+from tests.support.cassandra_driver import NO_ANSWER, REQUEST_S, Nodes, session_of
+from tests.support.needs import needs
+from tests.support.waiting import yield_a_while
 
 QUORUM = {"consistency": ConsistencyLevel.LOCAL_QUORUM}
 WRITES = [Write(cql.DELETE_MESSAGE, (1, 2))]

@@ -13,12 +13,12 @@ from cassandra.query import PreparedStatement
 from cqs.clock import SystemClock
 from cqs.store.cassandra import CassandraStore, Options, schema, statements
 from cqs.store.cassandra.dry_run import disarm, try_statements
-from tests.cassandra_server import Ring, options_of, to_flags
 from tests.contract.cassandra.home import ask, make_keyspace
-from tests.engine import ACCOUNT, make_bench
 from tests.integration.doctor_case import Told, doctor
 from tests.integration.process import refused, serving
-from tests.needs import needs
+from tests.support.cassandra_server import Ring, options_of, to_flags
+from tests.support.engine import ACCOUNT, make_bench
+from tests.support.needs import needs
 
 pytestmark = [needs("java", "mvn"), pytest.mark.slow]
 OLD_PAXOS = "warning", "paxos_variant is v1: FIFO sends can wait several seconds after a Cassandra node is lost"

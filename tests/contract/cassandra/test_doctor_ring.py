@@ -11,9 +11,9 @@ import pytest
 from cassandra import cluster as driver
 
 from cqs.store.cassandra import Options, schema
-from tests.cassandra_server import Ring, Tuning, options_of
 from tests.integration.doctor_case import Told, doctor
-from tests.needs import needs
+from tests.support.cassandra_server import Ring, Tuning, options_of
+from tests.support.needs import needs
 
 pytestmark = [needs("java", "mvn"), pytest.mark.extended]
 SLOW_S = 1.0

@@ -13,7 +13,7 @@ from cqs.store.coordination import Node
 from cqs.testing.clock import ManualClock
 from tests.contract.cassandra.home import CassandraHome, OnCassandra, ask
 from tests.contract.store.home import Maker, held
-from tests.needs import needs
+from tests.support.needs import needs
 
 pytestmark = [needs("java", "mvn"), pytest.mark.slow]
 

@@ -19,10 +19,10 @@ from cqs.service.receive import ReceiveRequest, receive
 from cqs.store.cassandra import CassandraStore
 from cqs.store.cassandra.driver.session import Session
 from cqs.store.scans import StoreScans
-from tests.cluster import PLACE, Town
 from tests.contract.cassandra.home import OnCassandra
-from tests.engine import PATIENCE_S, WAIT_MS
-from tests.needs import needs
+from tests.support.cluster import PLACE, Town
+from tests.support.engine import PATIENCE_S, WAIT_MS
+from tests.support.needs import needs
 
 pytestmark = [needs("java", "mvn"), pytest.mark.slow]
 

@@ -20,13 +20,13 @@ from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.queue import Queue
 from cqs.store.cassandra import CassandraStore, Options
 from cqs.testing.clock import ManualClock
-from tests.cassandra_server import Node, Ring, free_ports
 from tests.contract.cassandra.home import SECONDS_MAX, CassandraHome, OnCassandra, why_not
 from tests.contract.store.home import Maker, held, lease_of
-from tests.needs import needs
-from tests.patching import replace_in
-from tests.processes import is_stopped
-from tests.proxy import End, Proxy
+from tests.support.cassandra_server import Node, Ring, free_ports
+from tests.support.needs import needs
+from tests.support.patching import replace_in
+from tests.support.processes import is_stopped
+from tests.support.proxy import End, Proxy
 
 REQUEST_MS = 3_000
 

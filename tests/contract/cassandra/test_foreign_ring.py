@@ -14,13 +14,13 @@ from cqs.errors import StoreUnavailable
 from cqs.store.cassandra import Options, checks, schema
 from cqs.util.finding import Level
 from deploy.cluster.jars import IS_VERSION_4, VERSION
-from tests.cassandra_server import Ring, Tuning, options_of, to_flags
 from tests.contract.cassandra.home import SECONDS_MAX, ask
 from tests.integration.doctor_case import Told, doctor
 from tests.integration.process import serving
-from tests.needs import needs
-from tests.receiver import Receiver
-from tests.waiting import wait_until
+from tests.support.cassandra_server import Ring, Tuning, options_of, to_flags
+from tests.support.needs import needs
+from tests.support.receiver import Receiver
+from tests.support.waiting import wait_until
 
 pytestmark = [needs("java", "mvn"), pytest.mark.extended, pytest.mark.timeout(600)]
 TOO_STRICT = {

@@ -21,7 +21,7 @@ from cqs.store.identity import IdentityStore
 from cqs.testing.clock import ManualClock
 from tests.compat.server import HERE
 from tests.contract.cassandra.home import CassandraHome, LostAnswers
-from tests.needs import needs
+from tests.support.needs import needs
 from tests.unit.store import test_identity as suite
 from tests.unit.store.cassandra import test_user_edits
 from tests.unit.store.test_identity import (

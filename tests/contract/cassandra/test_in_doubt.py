@@ -25,7 +25,7 @@ from cqs.util.eager import EagerRun
 from tests.contract.cassandra.home import LostAnswers, OnTwoNodes
 from tests.contract.store.dedup_suite import send
 from tests.contract.store.home import WINDOW_MS, Maker, held
-from tests.needs import needs
+from tests.support.needs import needs
 
 pytestmark = [needs("java", "mvn"), pytest.mark.slow]
 

@@ -11,8 +11,8 @@ from cqs.store.cassandra.messages import _insert
 from tests.contract.cassandra.home import OnCassandra
 from tests.contract.cassandra.test_low_water import fill_with_tombstones
 from tests.contract.store.home import held
-from tests.engine import make_engine
-from tests.needs import needs
+from tests.support.engine import make_engine
+from tests.support.needs import needs
 
 pytestmark = [needs("java", "mvn"), pytest.mark.slow]
 

@@ -5,7 +5,7 @@ import pytest
 from cqs.errors import StoreUnavailable
 from cqs.queue import QueueName
 from tests.contract.cassandra.home import OnCassandra
-from tests.needs import needs
+from tests.support.needs import needs
 
 pytestmark = [needs("java", "mvn"), pytest.mark.slow]
 

@@ -19,7 +19,7 @@ from cqs.store.cassandra.tombstones import choose_sample
 from cqs.testing.clock import ManualClock
 from tests.contract.cassandra.home import CassandraHome, OnCassandra, ask
 from tests.contract.store.home import Maker, addresses_of, described, find_oldest, held, moved
-from tests.needs import needs
+from tests.support.needs import needs
 
 pytestmark = [needs("java", "mvn"), pytest.mark.slow]
 

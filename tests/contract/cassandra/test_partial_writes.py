@@ -27,7 +27,7 @@ from cqs.store.interface import TargetGone, Wanted
 from cqs.testing.clock import ManualClock
 from tests.contract.cassandra.home import CassandraHome, OnCassandra
 from tests.contract.store.home import Maker, held, moved, purged
-from tests.needs import needs
+from tests.support.needs import needs
 
 NO_QUORUM = Unavailable("", required_replicas=2, alive_replicas=1)
 NO_ANSWER = OperationTimedOut()

@@ -21,10 +21,10 @@ from cqs.store.cassandra.garbage import LATE_MS
 from cqs.store.cassandra.statements import Write
 from cqs.store.interface import Wanted
 from cqs.testing.clock import ManualClock
-from tests.collector import collector_off, gone
 from tests.contract.cassandra.home import CassandraHome, OnCassandra, ask
 from tests.contract.store.home import Maker, addresses_of, described, held, purged
-from tests.needs import needs
+from tests.support.collector import collector_off, gone
+from tests.support.needs import needs
 
 pytestmark = [needs("java", "mvn"), pytest.mark.slow]
 

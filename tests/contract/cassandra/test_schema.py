@@ -10,7 +10,7 @@ from cqs.errors import StoreUnavailable
 from cqs.features import SHARED_VERSIONS
 from cqs.store.cassandra import Options, schema
 from tests.contract.cassandra.home import OnCassandra, ask, why_not
-from tests.needs import needs
+from tests.support.needs import needs
 
 _GRACE_OF = "SELECT gc_grace_seconds FROM system_schema.tables WHERE keyspace_name = 'earlier' AND table_name = %s"
 

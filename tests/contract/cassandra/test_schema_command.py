@@ -17,9 +17,9 @@ from cqs.clock import SystemClock
 from cqs.store.cassandra import Options, schema
 from cqs.store.cassandra.probe import look
 from deploy.cluster.guardrails import LOGIN_FLAGS
-from tests.cassandra_server import free_ports
 from tests.contract.cassandra.home import ask
-from tests.needs import needs
+from tests.support.cassandra_server import free_ports
+from tests.support.needs import needs
 
 
 def cqs(*arguments: str, **environ: str) -> tuple[object, str, str]:

@@ -10,8 +10,8 @@ from cqs.events import Found, Write
 from cqs.store.cassandra.backend import CassandraBackend
 from cqs.store.interface import LATE_MS_MAX
 from tests.contract.cassandra.home import OnCassandra
-from tests.intents import MemoryLog
-from tests.needs import needs
+from tests.support.intents import MemoryLog
+from tests.support.needs import needs
 
 pytestmark = [needs("java", "mvn"), pytest.mark.extended]
 

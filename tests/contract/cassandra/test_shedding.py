@@ -12,10 +12,10 @@ from cqs.store.cassandra import CassandraStore, write_batcher
 from cqs.store.cassandra.driver.congestion import WINDOW_MAX
 from cqs.store.cassandra.driver.scheduler import Line
 from tests.contract.cassandra.home import OnCassandra
-from tests.engine import make_bench
-from tests.needs import needs
 from tests.protocol.world import make_world
-from tests.waiting import eventually
+from tests.support.engine import make_bench
+from tests.support.needs import needs
+from tests.support.waiting import eventually
 
 pytestmark = [needs("java", "mvn"), pytest.mark.slow]
 

@@ -19,11 +19,11 @@ from cqs.store.coordination import Announcement, DirtyMark
 from cqs.store.global_store import QueueChange
 from cqs.testing.clock import ManualClock
 from cqs.util.aio import run_concurrently
-from tests.cassandra_server import Ring, Tuning, options_of
 from tests.contract.cassandra.home import OnTwoNodes, ask
 from tests.contract.store.home import WINDOW_MS
 from tests.contract.store.topics_suite import change, make_topic
-from tests.needs import needs
+from tests.support.cassandra_server import Ring, Tuning, options_of
+from tests.support.needs import needs
 
 pytestmark = [needs("java", "mvn"), pytest.mark.extended]
 MANY = 1_100

@@ -10,7 +10,7 @@ from cqs.store.cassandra import statements as cql
 from tests.contract.cassandra.home import LostAnswers, OnCassandra, ask
 from tests.contract.store.home import WINDOW_MS
 from tests.contract.store.topics_suite import change, make_subscription, make_topic, publish
-from tests.needs import needs
+from tests.support.needs import needs
 
 pytestmark = [needs("java", "mvn"), pytest.mark.extended]
 

@@ -8,7 +8,7 @@ from cqs.changes.copier import ChangeCopier
 from cqs.changes.log import ChangeLog, ChangeQuery, ChangeRecord
 from cqs.store.postgres import changes
 from cqs.store.postgres.changes import PostgresChanges
-from tests.needs import needs
+from tests.support.needs import needs
 
 pytestmark = needs("pg_ctlcluster")
 

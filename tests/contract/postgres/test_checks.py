@@ -8,7 +8,7 @@ import pytest
 from cqs.clock import SystemClock
 from cqs.store.postgres import checks, url
 from deploy.pair.postgres import ReplicatedPostgres
-from tests.needs import needs
+from tests.support.needs import needs
 
 pytestmark = [needs("pg_ctlcluster"), pytest.mark.extended]
 

@@ -20,8 +20,8 @@ from cqs.store.postgres import errors, url
 from cqs.store.postgres.connection import Connection, connect
 from deploy.cluster.ports import free_ports
 from deploy.pair.postgres import Postgres
-from tests.needs import needs
-from tests.tls import certificate
+from tests.support.needs import needs
+from tests.support.tls import certificate
 
 pytestmark = needs("pg_ctlcluster")
 PASSWORD = "s3cret:@/?%, é"

@@ -17,9 +17,9 @@ from cqs.store.postgres.store import PostgresStore
 from cqs.store.postgres.term import Term
 from cqs.util import failures
 from tests.contract.store.home import WINDOW_MS, addresses_of, held, lease_of, moved, purged
-from tests.needs import needs
-from tests.proxy import End, Proxy
-from tests.waiting import until
+from tests.support.needs import needs
+from tests.support.proxy import End, Proxy
+from tests.support.waiting import until
 
 pytestmark = needs("pg_ctlcluster")
 LEASE_MS, TAKEOVER_MS = int(election.LEASE_S * 1_000), int((election.LEASE_S + election.MARGIN_S) * 1_000)

@@ -3,7 +3,7 @@
 import pytest
 
 from cqs.store.postgres.identity import PostgresIdentities
-from tests.needs import needs
+from tests.support.needs import needs
 from tests.unit.store.test_identity import (
     test_change_needs_the_version_below_it,
     test_change_of_a_dropped_user_does_not_hit_its_namesake,

@@ -13,10 +13,10 @@ from deploy.pair.postgres import ReplicatedPostgres
 from tests.contract.postgres.home import PostgresHome
 from tests.contract.postgres.test_election import rehearse
 from tests.contract.store.home import WINDOW_MS, held, lease_of, moved, purged
-from tests.needs import needs
-from tests.pgbouncer import PROGRAM, PgBouncer
-from tests.postgres_server import create_database
-from tests.waiting import until
+from tests.support.needs import needs
+from tests.support.pgbouncer import PROGRAM, PgBouncer
+from tests.support.postgres_server import create_database
+from tests.support.waiting import until
 
 pytestmark = needs("pg_ctlcluster", PROGRAM)
 ODD = {

@@ -8,8 +8,8 @@ from cqs.store.postgres.checks import check_postgres
 from cqs.util import failures
 from tests.contract.postgres.test_store import until_rows
 from tests.contract.store.home import WINDOW_MS, purged
-from tests.needs import needs
-from tests.waiting import until
+from tests.support.needs import needs
+from tests.support.waiting import until
 
 pytestmark = needs("pg_ctlcluster")
 

@@ -11,7 +11,7 @@ from cqs.store.postgres import checks, schema
 from cqs.store.postgres.store import PostgresStore
 from tests.contract.postgres.test_election import rehearse
 from tests.contract.store.retries_suite import attempt, serve
-from tests.needs import needs
+from tests.support.needs import needs
 
 pytestmark = needs("pg_ctlcluster")
 

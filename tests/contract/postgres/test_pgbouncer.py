@@ -14,8 +14,8 @@ from cqs.util.finding import Level
 from tests.contract.postgres import test_store
 from tests.contract.postgres.home import PostgresHome
 from tests.contract.store.home import held
-from tests.needs import needs
-from tests.pgbouncer import PROGRAM, PgBouncer
+from tests.support.needs import needs
+from tests.support.pgbouncer import PROGRAM, PgBouncer
 
 pytestmark = needs("pg_ctlcluster", PROGRAM)
 

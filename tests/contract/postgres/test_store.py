@@ -11,8 +11,8 @@ from tests.contract.store.leases_suite import LeaseContract, MoveContract
 from tests.contract.store.shards_suite import ShardContract
 from tests.contract.store.suite import StoreContract
 from tests.contract.store.topics_suite import TopicContract
-from tests.needs import needs
-from tests.waiting import until
+from tests.support.needs import needs
+from tests.support.waiting import until
 
 pytestmark = needs("pg_ctlcluster")
 

@@ -5,13 +5,13 @@ import pytest
 from cqs.cache.redis import keys
 from cqs.cache.redis.cache import RECEIVES_SHARE
 from cqs.testing.clock import ManualClock
-from tests.cluster import Town
 from tests.contract.cache.attempts import attempt
 from tests.contract.cache.bench import of
 from tests.contract.redis.world import SHARD, admin_of, bench_on, cache_on
-from tests.needs import needs
 from tests.protocol.test_repeated_receives import RepeatRules
-from tests.redis_server import server_at
+from tests.support.cluster import Town
+from tests.support.needs import needs
+from tests.support.redis_server import server_at
 
 pytestmark = needs("redis-server")
 

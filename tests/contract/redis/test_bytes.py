@@ -8,8 +8,8 @@ import redis
 from cqs.cache.interface import State
 from cqs.service import peek
 from cqs.sharding.shard import shard_of
-from tests.cluster import Town
-from tests.needs import needs
+from tests.support.cluster import Town
+from tests.support.needs import needs
 
 pytestmark = needs("redis-server")
 

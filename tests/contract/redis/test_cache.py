@@ -15,8 +15,8 @@ from tests.contract.cache.bench import CacheBench, of
 from tests.contract.cache.stale import StaleRules
 from tests.contract.cache.suite import CacheContract
 from tests.contract.redis import keys as redis_keys
-from tests.needs import needs
-from tests.redis_server import RedisProcess, server_at
+from tests.support.needs import needs
+from tests.support.redis_server import RedisProcess, server_at
 
 pytestmark = needs("redis-server")
 

@@ -23,11 +23,11 @@ from cqs.util.eager import EagerRun
 from cqs.util.failures import CACHE, Failures
 from cqs.util.resolver import RESOLVER
 from cqs.util.tls import build_client_context
-from tests.needs import needs
-from tests.proxy import Proxy
-from tests.redis_server import RedisProcess
-from tests.tls import certificate, issue
-from tests.waiting import until, yield_until
+from tests.support.needs import needs
+from tests.support.proxy import Proxy
+from tests.support.redis_server import RedisProcess
+from tests.support.tls import certificate, issue
+from tests.support.waiting import until, yield_until
 
 pytestmark = needs("redis-server")
 

@@ -8,8 +8,8 @@ from cqs.service.delete import FENCE_MS
 from cqs.testing.clock import ManualClock
 from tests.contract.cache.bench import of, tickets
 from tests.contract.redis.world import FIFO, SHARD, admin_of, bench_on, cache_on
-from tests.needs import needs
-from tests.redis_server import server_at
+from tests.support.needs import needs
+from tests.support.redis_server import server_at
 
 pytestmark = needs("redis-server")
 

@@ -16,7 +16,6 @@ from cqs.cache.redis.url import Address
 from cqs.clock import SystemClock
 from cqs.sharding.shard import shard_of
 from cqs.testing.clock import ManualClock
-from tests.cluster import Town
 from tests.contract.cache.bench import RETENTION_MS, of
 from tests.contract.cache.pops import drop, register
 from tests.contract.cache.stale import StaleRules
@@ -25,9 +24,10 @@ from tests.contract.redis.address import fill, node, reconnect, residency, serve
 from tests.contract.redis.test_paused_node import Still
 from tests.contract.redis.test_sharing import list_who_sees_it, set_timer
 from tests.contract.redis.world import FIFO, admin_of, bench_on, cache_on
-from tests.needs import needs
-from tests.redis_server import RedisProcess, server_at
-from tests.waiting import eventually
+from tests.support.cluster import Town
+from tests.support.needs import needs
+from tests.support.redis_server import RedisProcess, server_at
+from tests.support.waiting import eventually
 
 pytestmark = needs("redis-server")
 POLICIES = [

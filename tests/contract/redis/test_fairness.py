@@ -7,8 +7,8 @@ import pytest
 from cqs.sharding.shard import Shard
 from cqs.testing.clock import ManualClock
 from tests.contract.redis.world import admin_of, bench_on, cache_on
-from tests.needs import needs
-from tests.redis_server import RedisProcess, server_at
+from tests.support.needs import needs
+from tests.support.redis_server import RedisProcess, server_at
 
 pytestmark = needs("redis-server")
 

@@ -15,7 +15,7 @@ from cqs.message import Message
 from cqs.testing.clock import ManualClock
 from tests.contract.cache.attempts import attempt
 from tests.contract.redis.world import FIFO, SHARD
-from tests.needs import needs
+from tests.support.needs import needs
 
 pytestmark = needs("redis-server")
 HOT = {load(name): name for name in ("put", "take", "fence", "remove")}

@@ -12,10 +12,10 @@ from cqs.errors import ServiceUnavailable
 from cqs.metrics.declarations import CACHE_MEMORY
 from cqs.node.statistics import snapshot
 from cqs.service.delete import delete
-from tests.cluster import Town
-from tests.engine import PATIENCE_S
-from tests.needs import needs
-from tests.redis_server import RedisProcess
+from tests.support.cluster import Town
+from tests.support.engine import PATIENCE_S
+from tests.support.needs import needs
+from tests.support.redis_server import RedisProcess
 
 pytestmark = needs("redis-server")
 BODY_BYTES = 16_000

@@ -19,12 +19,12 @@ from cqs.errors import CacheUnavailable
 from cqs.queue import Queue
 from cqs.service import delete
 from cqs.sharding.shard import shard_of
-from tests.cluster import Town
 from tests.contract.redis.world import admin_of
-from tests.engine import Bench
-from tests.needs import needs
-from tests.redis_server import RedisProcess
-from tests.waiting import eventually
+from tests.support.cluster import Town
+from tests.support.engine import Bench
+from tests.support.needs import needs
+from tests.support.redis_server import RedisProcess
+from tests.support.waiting import eventually
 
 pytestmark = needs("redis-server")
 PATIENCE_S = 90

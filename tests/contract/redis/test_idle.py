@@ -9,10 +9,10 @@ import pytest
 from cqs.cache.interface import Residency
 from cqs.node import bootstrap
 from cqs.sharding.shard import shard_of
-from tests.cluster import Town
-from tests.engine import ended
-from tests.needs import needs
-from tests.redis_server import RedisProcess
+from tests.support.cluster import Town
+from tests.support.engine import ended
+from tests.support.needs import needs
+from tests.support.redis_server import RedisProcess
 
 pytestmark = needs("redis-server")
 

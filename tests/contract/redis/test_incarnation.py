@@ -9,8 +9,8 @@ import redis
 
 from cqs.cache.interface import Entry, Residency
 from tests.contract.redis.address import SHARD, fill, node, point, reconnect, residency, server_of
-from tests.needs import needs
-from tests.redis_server import RedisProcess
+from tests.support.needs import needs
+from tests.support.redis_server import RedisProcess
 
 pytestmark = needs("redis-server")
 

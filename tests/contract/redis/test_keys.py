@@ -12,12 +12,12 @@ from cqs.cache.interface import TOMBSTONE_MS, Residency, State
 from cqs.cache.redis import cache as redis_cache
 from cqs.sharding.shard import Shard
 from cqs.testing.clock import ManualClock
-from tests import needs
 from tests.contract.cache.bench import RETENTION_MS, CacheBench, of
 from tests.contract.cache.contents import contents
 from tests.contract.cache.pops import drop, register
 from tests.contract.redis.world import bench_on, cache_on
-from tests.redis_server import RedisProcess, server_at
+from tests.support import needs
+from tests.support.redis_server import RedisProcess, server_at
 
 pytestmark = needs.needs("redis-server")
 

@@ -20,8 +20,8 @@ from cqs.sharding.shard import Shard
 from cqs.testing.clock import ManualClock
 from tests.contract.cache.bench import CacheBench, of
 from tests.contract.redis.world import SHARD, admin_of, bench_on, cache_on
-from tests.needs import needs
-from tests.redis_server import RedisProcess, router_over, server_at, started
+from tests.support.needs import needs
+from tests.support.redis_server import RedisProcess, router_over, server_at, started
 
 pytestmark = needs("redis-server")
 

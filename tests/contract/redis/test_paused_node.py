@@ -11,8 +11,8 @@ from cqs.cache.interface import Residency
 from cqs.cache.redis.cache import RedisCache
 from cqs.cache.redis.incarnation import KEPT_MS, SEEN_MS
 from tests.contract.redis.address import fill, node, point, reconnect, residency, server_of
-from tests.needs import needs
-from tests.redis_server import RedisProcess
+from tests.support.needs import needs
+from tests.support.redis_server import RedisProcess
 
 pytestmark = needs("redis-server")
 

@@ -7,10 +7,10 @@ import pytest
 from cqs.doctor.redis_checks import ACL_RULES
 from cqs.service import delete
 from cqs.sharding.shard import shard_of
-from tests.cluster import Town
-from tests.engine import Bench, ended
-from tests.needs import needs
-from tests.redis_server import RedisProcess
+from tests.support.cluster import Town
+from tests.support.engine import Bench, ended
+from tests.support.needs import needs
+from tests.support.redis_server import RedisProcess
 
 pytestmark = needs("redis-server")
 

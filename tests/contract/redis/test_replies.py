@@ -18,9 +18,9 @@ from cqs.cache.redis.url import Address
 from cqs.testing.clock import ManualClock
 from tests.contract.cache.bench import CacheBench, of
 from tests.contract.redis.world import FIFO, SHARD, bench_on, cache_on
-from tests.needs import needs
-from tests.proxy import Proxy
-from tests.redis_server import RedisProcess
+from tests.support.needs import needs
+from tests.support.proxy import Proxy
+from tests.support.redis_server import RedisProcess
 
 pytestmark = needs("redis-server")
 

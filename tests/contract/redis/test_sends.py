@@ -16,8 +16,8 @@ from cqs.message import Message
 from cqs.sharding.shard import Shard
 from cqs.testing.clock import ManualClock
 from tests.contract.redis.world import cache_on
-from tests.needs import needs
-from tests.redis_server import server_at
+from tests.support.needs import needs
+from tests.support.redis_server import server_at
 
 pytestmark = needs("redis-server")
 BUDGET_BYTES = 2_000_000

@@ -16,8 +16,8 @@ from cqs.message import Message
 from cqs.testing.clock import ManualClock
 from tests.contract.cache.bench import RETENTION_MS, of
 from tests.contract.redis.world import FIFO, SHARD, admin_of, bench_on, cache_on
-from tests.needs import needs
-from tests.redis_server import RedisProcess, server_at
+from tests.support.needs import needs
+from tests.support.redis_server import RedisProcess, server_at
 
 pytestmark = needs("redis-server")
 

@@ -7,9 +7,9 @@ from cqs.queue import QueueName
 from cqs.service import queues
 from cqs.service.peek import peek
 from cqs.service.send import MessageInput, send
-from tests.cluster import Town
-from tests.engine import ACCOUNT
-from tests.needs import needs
+from tests.support.cluster import Town
+from tests.support.engine import ACCOUNT
+from tests.support.needs import needs
 from tests.unit.service.shards.test_shards import key_on
 
 pytestmark = [needs("redis-server"), pytest.mark.slow]

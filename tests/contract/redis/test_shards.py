@@ -22,12 +22,12 @@ from cqs.service.receive import ReceiveRequest, receive
 from cqs.service.send import MessageInput, send_batch
 from cqs.sharding.server_list import ServerState
 from cqs.sharding.shard import shard_of
-from tests.cluster import Town
-from tests.engine import PATIENCE_S, FailingCache, ended
-from tests.needs import needs
-from tests.redis_server import RedisProcess
+from tests.support.cluster import Town
+from tests.support.engine import PATIENCE_S, FailingCache, ended
+from tests.support.needs import needs
+from tests.support.redis_server import RedisProcess
+from tests.support.waiting import until
 from tests.unit.service.shards.test_shards import HIGH_THROUGHPUT, key_on
-from tests.waiting import until
 
 pytestmark = needs("redis-server")
 

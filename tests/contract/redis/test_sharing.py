@@ -5,7 +5,7 @@ import redis
 from cqs.cache.interface import Entry, TakeRequest
 from cqs.clock import SystemClock
 from tests.contract.redis.address import SHARD, fill, node, reconnect
-from tests.needs import needs
+from tests.support.needs import needs
 
 pytestmark = needs("redis-server")
 

@@ -17,8 +17,8 @@ from cqs.testing.clock import ManualClock
 from tests.contract.cache.bench import CacheBench, of
 from tests.contract.redis.world import FIFO, SHARD, bench_on, cache_on
 from tests.drills.failover_faults import paused
-from tests.needs import needs
-from tests.redis_server import RedisProcess, server_at
+from tests.support.needs import needs
+from tests.support.redis_server import RedisProcess, server_at
 
 pytestmark = needs("redis-server")
 

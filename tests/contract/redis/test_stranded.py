@@ -9,8 +9,8 @@ from cqs.sharding.shard import Shard
 from cqs.testing.clock import ManualClock
 from tests.contract.cache.bench import CacheBench
 from tests.contract.redis.world import bench_on, cache_on
-from tests.needs import needs
-from tests.redis_server import RedisProcess, server_at
+from tests.support.needs import needs
+from tests.support.redis_server import RedisProcess, server_at
 
 pytestmark = needs("redis-server")
 

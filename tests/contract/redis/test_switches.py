@@ -16,9 +16,9 @@ from cqs.clock import SystemClock
 from cqs.errors import CacheUnavailable
 from cqs.sharding.shard import Shard
 from tests.contract.redis.address import node, point, reconnect, server_of
-from tests.needs import needs
-from tests.redis_server import router_over, server_at, started
-from tests.waiting import until
+from tests.support.needs import needs
+from tests.support.redis_server import router_over, server_at, started
+from tests.support.waiting import until
 
 pytestmark = needs("redis-server")
 SHARD, FOR_EVER_MS = Shard(7, is_fifo=True), 10**13

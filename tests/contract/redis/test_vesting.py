@@ -11,10 +11,10 @@ import pytest
 from cqs.cache.interface import VESTING_LEASE_MS
 from cqs.service import revisibility
 from cqs.sharding.shard import shard_of
-from tests.cluster import Town
-from tests.engine import Bench, ended
-from tests.needs import needs
-from tests.redis_server import RedisProcess
+from tests.support.cluster import Town
+from tests.support.engine import Bench, ended
+from tests.support.needs import needs
+from tests.support.redis_server import RedisProcess
 
 pytestmark = needs("redis-server")
 QUEUES = 40

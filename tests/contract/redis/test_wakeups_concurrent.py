@@ -17,10 +17,10 @@ from cqs.service import queues, revisibility
 from cqs.service.receive import Delivery, ReceiveRequest, receive
 from cqs.service.send import MessageInput, send_batch
 from cqs.sharding.shard import shard_of
-from tests.cluster import Town
-from tests.engine import PATIENCE_S, WAIT_MS, Bench, ended
-from tests.needs import needs
-from tests.redis_server import RedisProcess
+from tests.support.cluster import Town
+from tests.support.engine import PATIENCE_S, WAIT_MS, Bench, ended
+from tests.support.needs import needs
+from tests.support.redis_server import RedisProcess
 
 pytestmark = needs("redis-server")
 

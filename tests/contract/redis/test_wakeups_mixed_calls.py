@@ -16,10 +16,10 @@ from cqs.service import delete, revisibility, visibility
 from cqs.service.receive import Delivery, ReceiveRequest, receive, release
 from cqs.service.send import MessageInput, send_batch
 from cqs.sharding.shard import shard_of
-from tests.cluster import Town
-from tests.engine import PATIENCE_S, WAIT_MS, Bench
-from tests.needs import needs
-from tests.redis_server import RedisProcess
+from tests.support.cluster import Town
+from tests.support.engine import PATIENCE_S, WAIT_MS, Bench
+from tests.support.needs import needs
+from tests.support.redis_server import RedisProcess
 
 pytestmark = needs("redis-server")
 

@@ -10,9 +10,9 @@ import redis
 
 from cqs.service import counts, revisibility
 from cqs.service.delete import delete_batch
-from tests.cluster import Town
-from tests.needs import needs
-from tests.redis_server import RedisProcess
+from tests.support.cluster import Town
+from tests.support.needs import needs
+from tests.support.redis_server import RedisProcess
 
 pytestmark = needs("redis-server")
 

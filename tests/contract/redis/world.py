@@ -13,7 +13,7 @@ from cqs.cache.redis.server import RedisServer
 from cqs.sharding.shard import Shard
 from cqs.testing.clock import ManualClock
 from tests.contract.cache.bench import CacheBench
-from tests.redis_server import RedisProcess
+from tests.support.redis_server import RedisProcess
 
 SHARD, FIFO = Shard(1 << 60 | 5), Shard(1 << 60 | 6, is_fifo=True)
 

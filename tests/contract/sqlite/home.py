@@ -19,8 +19,8 @@ from cqs.store.sqlite.store import SqliteStore
 from cqs.store.sqlite.writer import Writer
 from cqs.store.sqlite.writer_process import WriterProcess
 from cqs.testing.clock import ManualClock
-from tests import needs
 from tests.contract.store.home import Store
+from tests.support import needs
 
 
 class SqliteHome:

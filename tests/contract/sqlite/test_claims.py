@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from cqs.queue import Settings
 from cqs.store.interface import Wanted
 from tests.contract.sqlite.home import SqliteHome
-from tests.waiting import yield_until
+from tests.support.waiting import yield_until
 
 
 async def test_a_cancelled_append_keeps_its_claim_until_its_commit_has_ended(tmp_path, clock, make, monkeypatch):

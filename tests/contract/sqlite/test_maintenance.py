@@ -31,7 +31,7 @@ from cqs.util import failures, loops
 from tests.contract.sqlite.home import BrokenConnection, SqliteHome, next_commit
 from tests.contract.store.dedup_suite import send
 from tests.contract.store.home import WINDOW_MS, Maker, addresses_of, held, lease_of, purged, scanned, stored_of
-from tests.waiting import until
+from tests.support.waiting import until
 
 MIB = 1 << 20
 

@@ -14,7 +14,7 @@ from cqs.store.sqlite import health
 from cqs.store.sqlite.store import SqliteStore
 from tests.contract.sqlite.home import BrokenConnection, SqliteHome
 from tests.contract.store.home import Maker, addresses_of, held
-from tests.patching import replace_in
+from tests.support.patching import replace_in
 
 
 def over_quota(*_: int) -> None:

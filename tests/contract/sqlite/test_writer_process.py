@@ -25,8 +25,8 @@ from cqs.testing.clock import ManualClock
 from cqs.util.child_process import starting_ahead
 from tests.contract.sqlite.home import SqliteHome, is_alive, kill, pid_of
 from tests.contract.store.home import Maker, addresses_of, held, lease_of
-from tests.processes import children_of, runs
-from tests.waiting import wait_until
+from tests.support.processes import children_of, runs
+from tests.support.waiting import wait_until
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ from cqs.journal.options import JournalOptions
 from cqs.node import shard_census
 from cqs.store.cassandra import CassandraStore
 from cqs.store.scans import StoreScans
-from tests.engine import make_bench
+from tests.support.engine import make_bench
 from tests.unit.node.test_census import Journal, Watch
 
 

@@ -11,8 +11,8 @@ from cqs.invocation import WINDOW_MS, Invocation
 from cqs.service import queues
 from cqs.service.send import MessageInput, send, send_batch
 from cqs.store import recent_sends
-from tests.engine import make_bench
-from tests.waiting import until
+from tests.support.engine import make_bench
+from tests.support.waiting import until
 
 
 async def serve(store, clock, seed=1):

@@ -6,9 +6,9 @@ import boto3
 import botocore.endpoint
 import pytest
 
-from tests.patching import replace_in
 from tests.sdk.behaviour.talk import arn, counts, delete, receive_all, receive_one, send
 from tests.sdk.lossy_proxy import LossyProxy
+from tests.support.patching import replace_in
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("new_topic")]  # It leaves out the Query protocol of SQS.
 

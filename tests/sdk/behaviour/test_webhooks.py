@@ -14,9 +14,9 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric.padding import PKCS1v15
 
 from cqs.client import Client
-from tests.receiver import HANG, HANG_UP, Receiver
 from tests.sdk.behaviour.talk import arn, bodies, receive_all, receive_one, refused
-from tests.waiting import wait_until
+from tests.support.receiver import HANG, HANG_UP, Receiver
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 

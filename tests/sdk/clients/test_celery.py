@@ -15,7 +15,7 @@ import pytest
 
 from tests.sdk.interpreters import celery_python
 from tests.sdk.server_process import ServerProcess
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.extended
 

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.needs import needs
 from tests.sdk.toolchains import go_program, pointed_at
+from tests.support.needs import needs
 
 pytestmark = [pytest.mark.extended, needs("go")]
 

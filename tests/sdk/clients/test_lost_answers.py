@@ -18,13 +18,13 @@ import pytest
 
 from cqs.client import Client
 from cqs.store.cassandra import schema
-from tests.cassandra_server import options_of, to_flags
-from tests.needs import needs
-from tests.postgres_server import create_database
-from tests.redis_server import RedisProcess
 from tests.sdk.lossy_proxy import LossyProxy
 from tests.sdk.server_process import ServerProcess
 from tests.sdk.toolchains import JAVA_PROGRAM, go_program, java_classes, node_folder, pointed_at
+from tests.support.cassandra_server import options_of, to_flags
+from tests.support.needs import needs
+from tests.support.postgres_server import create_database
+from tests.support.redis_server import RedisProcess
 
 HERE = Path(__file__).with_name("lost_answers")
 ROUNDS, MESSAGES_IN_ROUND, LOSS_PERIOD = 100, 6, 50

@@ -9,9 +9,9 @@ import subprocess
 
 import pytest
 
-from tests.needs import absent
-from tests.receiver import Receiver
 from tests.sdk.toolchains import OPENTOFU, opentofu_folder, pointed_at
+from tests.support.needs import absent
+from tests.support.receiver import Receiver
 
 pytestmark = pytest.mark.extended
 

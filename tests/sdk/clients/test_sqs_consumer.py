@@ -8,9 +8,9 @@ from collections import Counter
 
 import pytest
 
-from tests.needs import needs
 from tests.sdk.server_process import ServerProcess
 from tests.sdk.toolchains import node_folder
+from tests.support.needs import needs
 
 pytestmark = [needs("node", "npm"), pytest.mark.extended]
 

@@ -11,11 +11,11 @@ import pytest
 
 from cqs.api.dispatch import RateLimiter
 from cqs.client import AsyncClient
-from tests.needs import needs
 from tests.protocol.world import STANDARD, make_world
 from tests.sdk.examples.test_examples import EXAMPLES, RUN_S_MAX, TEAS
 from tests.sdk.interpreters import query_python
 from tests.sdk.toolchains import JAVA_PROGRAM, go_program, java_class_path, node_folder, pointed_at
+from tests.support.needs import needs
 from tests.unit.service.topics.publishing import create_topic, subscribe, take_bodies
 
 pytestmark = pytest.mark.slow

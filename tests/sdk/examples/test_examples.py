@@ -15,11 +15,11 @@ from typing import Any
 import pytest
 
 from tests.integration.process import serving
-from tests.needs import needs
 from tests.sdk.interpreters import celery_python
 from tests.sdk.server_process import ServerProcess
 from tests.sdk.toolchains import JAVA_PROGRAM, ROOT, go_program, java_class_path, node_folder, pointed_at
-from tests.waiting import wait_until
+from tests.support.needs import needs
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 

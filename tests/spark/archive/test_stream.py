@@ -8,7 +8,7 @@ import pytest
 from cqs.journal.archive import open_archive
 from spark_jobs import streaming
 from tests.compat.stream_sample import DELAY_MS, copy_stream
-from tests.s3_server import serve_s3
+from tests.support.s3_server import serve_s3
 
 
 @pytest.mark.extended

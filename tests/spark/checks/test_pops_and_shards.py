@@ -19,9 +19,9 @@ from spark_jobs.audit import Rules, audit
 from spark_jobs.checks import loss
 from spark_jobs.checks.findings import Kind
 from spark_jobs.checks.verdict import State
-from tests.engine import make_bench
 from tests.spark import streams
 from tests.spark.golden import store_rows
+from tests.support.engine import make_bench
 
 pytestmark = pytest.mark.extended
 SINGLE = {"cqs:delivery": "single"}

@@ -23,11 +23,11 @@ from spark_jobs.report import write_report
 from tests.spark import streams
 from tests.spark.golden import store_rows
 from tests.spark.verdicts import decide
+from tests.support.waiting import yield_until
 from tests.unit.journal.publishing import Publishing, arn_of
 from tests.unit.service.moves.dead_letters import bury
 from tests.unit.service.topics.publishing import create_topic, recover
 from tests.unit.service.webhooks.posting import Calls, add_webhook, find_backlog, settle
-from tests.waiting import yield_until
 
 POOL = {"cqs:pool": "true"}
 KEYED = {"attributes": (Attribute("cqs.key", "String", b"k"),)}

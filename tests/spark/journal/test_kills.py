@@ -20,11 +20,11 @@ from spark_jobs.checks.verdict import State
 from spark_jobs.journal.integrity import GapKind
 from spark_jobs.stores.sqlite import read_sqlite
 from tests.integration.test_journal_recorder import recorders_of
-from tests.processes import is_stopped, runs
 from tests.sdk.server_process import ServerProcess
 from tests.spark.sqs import Sqs
+from tests.support.processes import is_stopped, runs
+from tests.support.waiting import wait_until
 from tests.unit.journal.bench import lines_of
-from tests.waiting import wait_until
 
 pytestmark = pytest.mark.extended
 

@@ -21,7 +21,7 @@ from cqs import ids
 from cqs.client import Client
 from tests.spark.ledger.servers import Servers
 from tests.spark.ledger.traffic import DEAD_LETTERS, Ledger, Traffic, create_queue
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 KILLS = 4
 NOTICE_S_MAX = 300

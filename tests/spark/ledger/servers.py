@@ -19,10 +19,10 @@ from cqs import ids
 from deploy.cluster.api_node import ApiNode
 from deploy.cluster.cluster import Cluster, Share
 from spark_jobs.stores.sqlite import FILE_NAME
-from tests.cassandra_server import Tuning, free_ports, options_of
-from tests.launcher import check_log
-from tests.postgres_server import create_database, run_postgres
-from tests.waiting import wait_until
+from tests.support.cassandra_server import Tuning, free_ports, options_of
+from tests.support.launcher import check_log
+from tests.support.postgres_server import create_database, run_postgres
+from tests.support.waiting import wait_until
 
 
 @dataclass(frozen=True)

@@ -18,11 +18,11 @@ from pyarrow import parquet
 from cqs.audit.statement import Counts, Statement
 from spark_jobs.audit import Rules, audit
 from spark_jobs.stores.options import add_store_arguments, read_store
-from tests.needs import needs
 from tests.spark import streams
 from tests.spark.ledger.scenario import play
 from tests.spark.ledger.servers import run_servers
 from tests.spark.ledger.traffic import Ledger
+from tests.support.needs import needs
 
 pytestmark = pytest.mark.extended
 STORES = (

@@ -17,7 +17,7 @@ from typing import Any
 import msgspec
 
 from cqs.client import CallFailed, Client
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 CLIENTS = 12
 TAGS = {"pool": {"cqs:pool": "true"}, "sharded": {"cqs:shards": "2"}, "popped": {"cqs:delivery": "single"}}

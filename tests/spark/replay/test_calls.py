@@ -28,11 +28,11 @@ from spark_jobs.replay.recording import Selection, read_recording
 from tests.integration.process import ROOT, serving
 from tests.integration.test_buckets import minio, s3  # noqa: F401 (fixtures)
 from tests.integration.test_pair import postgres, settings, start  # noqa: F401 (fixtures)
-from tests.needs import needs
 from tests.sdk.server_process import ServerProcess
 from tests.spark.sqs import Sqs
+from tests.support.needs import needs
+from tests.support.waiting import wait_until
 from tests.unit.journal.bench import lines_of
-from tests.waiting import wait_until
 
 # ruff: noqa: F811
 pytestmark = [pytest.mark.extended, pytest.mark.usefixtures("shared_session")]

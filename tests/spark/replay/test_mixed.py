@@ -21,10 +21,10 @@ from spark_jobs import proof
 from spark_jobs.replay.recording import Selection, read_recording, read_source
 from spark_jobs.replay.resources import NO_TOPICS
 from tests.integration.process import ROOT
-from tests.needs import needs
 from tests.sdk.server_process import ServerProcess
 from tests.spark.replay import mixed
 from tests.spark.sqs import Sqs
+from tests.support.needs import needs
 
 pytestmark = [pytest.mark.extended, pytest.mark.usefixtures("shared_session")]
 COUNTS = {"sent": 152, "redeliveries": 14, "dead_letters": 7, "repeated_sends": 10, "publishes": 22}

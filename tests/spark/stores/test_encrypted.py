@@ -11,9 +11,9 @@ from spark_jobs.stores.postgres import Schema, read_postgres
 from spark_jobs.stores.sqlite import read_sqlite
 from tests.compat.postgres_sample import create_settings
 from tests.compat.server import ROOT, Server, create_keyspace, wait_until
-from tests.needs import needs
-from tests.postgres_server import run_postgres
 from tests.spark.stores.keyspaces import log_in, log_in_unguarded
+from tests.support.needs import needs
+from tests.support.postgres_server import run_postgres
 
 STORES = [
     "sqlite",

@@ -16,10 +16,10 @@ from spark_jobs.__main__ import _arguments, run_audit
 from spark_jobs.audit import Audit
 from spark_jobs.checks.verdict import State
 from spark_jobs.stores import live
-from tests.s3_server import serve_s3
 from tests.sdk.server_process import ServerProcess
 from tests.spark.sqs import Sqs
-from tests.waiting import wait_until
+from tests.support.s3_server import serve_s3
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.extended
 

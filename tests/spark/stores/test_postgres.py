@@ -26,14 +26,14 @@ from spark_jobs.stores import live, postgres
 from spark_jobs.stores.postgres import Schema, read_batches, read_postgres
 from tests.contract.postgres.home import PostgresHome
 from tests.integration.process import serving
-from tests.needs import needs
-from tests.patching import replace_in
-from tests.postgres_server import create_database, run_postgres
 from tests.spark import planted
 from tests.spark.sqs import Sqs
 from tests.spark.stores.test_reconcile import SEED, audited, check
-from tests.tls import certificate
-from tests.waiting import wait_until
+from tests.support.needs import needs
+from tests.support.patching import replace_in
+from tests.support.postgres_server import create_database, run_postgres
+from tests.support.tls import certificate
+from tests.support.waiting import wait_until
 
 pytestmark = [needs("pg_ctlcluster"), pytest.mark.slow]
 MARGIN_MS = 2_000

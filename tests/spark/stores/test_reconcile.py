@@ -24,13 +24,13 @@ from spark_jobs.stores.cassandra import Keyspace, address_text, read_cassandra
 from spark_jobs.stores.cassandra_slices import read_in_slices
 from spark_jobs.stores.options import store_settings, to_keyspace
 from spark_jobs.stores.sqlite import read_sqlite
-from tests import cassandra_server
-from tests.cassandra_server import options_of
 from tests.contract.cassandra.home import ask, make_keyspace
-from tests.needs import needs
 from tests.spark import planted
 from tests.spark.planted import InCassandra, InSqlite
 from tests.spark.stores.keyspaces import log_in, log_in_unguarded
+from tests.support import cassandra_server
+from tests.support.cassandra_server import options_of
+from tests.support.needs import needs
 
 SEED = 7
 

@@ -21,11 +21,11 @@ from cqs.journal.options import JournalOptions
 from cqs.message import Message
 from cqs.testing.clock import ManualClock
 from cqs.testing.journal import JournalHere
-from tests.needs import needs
-from tests.processes import children_of, runs
 from tests.spark.golden import Golden
 from tests.spark.streams import run
-from tests.waiting import wait_until
+from tests.support.needs import needs
+from tests.support.processes import children_of, runs
+from tests.support.waiting import wait_until
 
 
 @pytest.mark.extended

@@ -15,7 +15,7 @@ from cqs.api.request import Reply, Request, RequestIds
 from cqs.api.urls import BaseUrls
 from cqs.identity import Role
 from cqs.service.engine import Tuning
-from tests.engine import Bench, make_bench
+from tests.support.engine import Bench, make_bench
 from tests.unit.api.auth.sigv4_requests import Raw, sign
 from tests.unit.auth.auth_node import OURS, THEIRS, AuthNode, make_auth_node
 

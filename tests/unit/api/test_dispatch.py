@@ -16,8 +16,8 @@ from cqs.cache.long_poll import Waiters
 from cqs.errors import RequestThrottled
 from cqs.identity import Caller
 from cqs.testing.clock import ManualClock
+from tests.support.waiting import eventually
 from tests.unit.api.signed_world import URL, SignedApiHarness, make_signed_world, said
-from tests.waiting import eventually
 
 
 async def limited(rate: int = 0, polls_max: int = 1_000) -> SignedApiHarness:

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from cqs.audit.statement import WINDOW_MS, Statement, Window
 from cqs.audit.timeline import COLUMNS_MAX, lay_out, select_all, select_period
-from tests.statements import DAY_MS, HOUR_MS, NOON_MS, build_minute, build_month
+from tests.support.statements import DAY_MS, HOUR_MS, NOON_MS, build_minute, build_month
 
 MONTH = build_month()
 

@@ -13,7 +13,7 @@ import pytest
 from cqs.auth.encryption import Cipher, DecryptionFailed, parse_master_key, read_or_make_master_keys
 from cqs.errors import ConfigError
 from cqs.util.private_file import make_private_file
-from tests.patching import replace_in
+from tests.support.patching import replace_in
 from tests.unit.auth.auth_node import MASTER_KEY
 
 SECRET = b"wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY"

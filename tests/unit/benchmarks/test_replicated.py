@@ -4,7 +4,7 @@ import pytest
 
 from benchmarks.replicated.__main__ import run_rounds, summarize
 from benchmarks.replicated.contestants import CONTESTANTS, Deployments, Window
-from tests.needs import needs
+from tests.support.needs import needs
 
 
 def test_ratios_are_paired_by_round_and_fifo_is_compared_with_fifo():

@@ -15,8 +15,8 @@ from cqs.client import AsyncClient, CallFailed, Client, Keys, MessageAttributeVa
 from cqs.commands.endpoint import client_of
 from cqs.errors import ConfigError
 from cqs.testing import Server
-from tests.patching import replace_in
-from tests.tls import certificate
+from tests.support.patching import replace_in
+from tests.support.tls import certificate
 from tests.unit.client.scripted import Held, ScriptedServer, hang_up, refuse, succeed
 
 URL, FIFO = "http://q/0/orders", "http://q/0/orders.fifo"

@@ -12,7 +12,7 @@ from cqs.commands.cluster import drain
 from cqs.commands.endpoint import client_of
 from cqs.consumer import App
 from cqs.errors import ConfigError
-from tests.patching import replace_in
+from tests.support.patching import replace_in
 from tests.unit.client.scripted import Held, ScriptedServer, hang_up, refuse, stand_by, succeed
 from tests.unit.client.test_calls import URL, connect, finish, pauses  # noqa: F401 (fixtures)
 

@@ -26,11 +26,11 @@ from cqs.commands.pools import work
 from cqs.consumer import App
 from cqs.errors import ConfigError
 from cqs.node import drain
-from tests.cluster import Town
-from tests.patching import replace_in
 from tests.protocol.world import ApiHarness, headers_of, json_request, make_world
+from tests.support.cluster import Town
+from tests.support.patching import replace_in
+from tests.support.waiting import eventually
 from tests.unit.client.scripted import ScriptedServer, hang_up
-from tests.waiting import eventually
 
 URL = "http://q/000000000000/orders"
 FIFO_URL = f"{URL}.fifo"

@@ -15,10 +15,10 @@ from cqs.errors import CannotStart, ServiceUnavailable, StoreUnavailable
 from cqs.node import heartbeat
 from cqs.service.receive import ReceiveRequest, receive
 from cqs.store.coordination import MemoryCoordination, Node
-from tests.cluster import Town, configure
-from tests.engine import _slowly
 from tests.protocol.world import json_request
-from tests.waiting import yield_until
+from tests.support.cluster import Town, configure
+from tests.support.engine import _slowly
+from tests.support.waiting import yield_until
 
 KINDS = {
     "memory": {"has_redis": False},

@@ -18,8 +18,8 @@ from cqs.sharding.server_list import ListedServer, ServerState
 from cqs.sharding.shard import shard_of
 from cqs.store.backend import Health
 from cqs.store.coordination import MemoryCoordination, Node
-from tests.cluster import Town
-from tests.engine import make_bench
+from tests.support.cluster import Town
+from tests.support.engine import make_bench
 from tests.unit.service.shards.test_shards import key_on
 
 

@@ -5,7 +5,7 @@ from structlog.testing import capture_logs
 
 from cqs.errors import StoreUnavailable
 from cqs.node import heartbeat
-from tests.cluster import two_nodes
+from tests.support.cluster import two_nodes
 
 
 @pytest.mark.parametrize("is_failing", [False, True])

@@ -21,8 +21,8 @@ from cqs.service.peek import find, oldest, peek
 from cqs.service.visibility import change
 from cqs.sharding.shard import Shard, shard_of
 from cqs.store.coordination import Announcement, Home
-from tests.cluster import LONG_MS, SECOND_MS, Town, two_datacenters, unserved
-from tests.engine import Bench
+from tests.support.cluster import LONG_MS, SECOND_MS, Town, two_datacenters, unserved
+from tests.support.engine import Bench
 
 
 async def test_traffic_that_moves_to_the_other_data_centre_and_back_finds_every_message_once() -> None:

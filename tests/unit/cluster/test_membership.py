@@ -18,10 +18,10 @@ from cqs.service.moves import runner as move_runner
 from cqs.service.moves import tasks as move_tasks
 from cqs.sharding.shard import Shard, shard_of
 from cqs.store.interface import MoveStatus
-from tests.cluster import Town
-from tests.engine import Bench
+from tests.support.cluster import Town
+from tests.support.engine import Bench
+from tests.support.waiting import yield_until
 from tests.unit.service.moves.dead_letters import with_dead_letters
-from tests.waiting import yield_until
 
 
 def put_clock(town: Town, bench: Bench, ahead_ms: int) -> None:

@@ -14,7 +14,7 @@ from cqs.features import LISTED_PRIMARIES, NAMES
 from cqs.sharding.server_list import ServerState
 from cqs.sharding.shard import Shard
 from cqs.store.coordination import MemoryCoordination
-from tests.cluster import Town
+from tests.support.cluster import Town
 
 SHARDS = [Shard(number, is_fifo=True) for number in range(1, 20)]
 

@@ -16,7 +16,7 @@ from cqs.service.shards.status import read_reports
 from cqs.sharding.load import Report
 from cqs.sharding.server_list import ServerState
 from cqs.store.coordination import PERIOD_MS, MemoryCoordination, Node
-from tests.cluster import Town
+from tests.support.cluster import Town
 
 NODES = 8 * READERS
 

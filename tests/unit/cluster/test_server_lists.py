@@ -14,7 +14,7 @@ from cqs.errors import CacheUnavailable, StoreUnavailable
 from cqs.sharding.server_list import ServerState
 from cqs.sharding.shard import Shard
 from cqs.store.coordination import MemoryCoordination, Node
-from tests.cluster import Town, configure
+from tests.support.cluster import Town, configure
 
 SHARDS = [Shard(number) for number in range(1, 40)]
 

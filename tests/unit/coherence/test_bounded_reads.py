@@ -9,7 +9,7 @@ from cqs.message import Message
 from cqs.queue import Redrive
 from cqs.service import revisibility
 from cqs.store.interface import READ_AT_ONCE
-from tests.engine import before_scans, make_bench
+from tests.support.engine import before_scans, make_bench
 
 
 def record_sizes(store, name):

@@ -7,7 +7,7 @@ import pytest
 from cqs.coherence.queues.registry_sync import SYNC_MS
 from cqs.errors import ServiceUnavailable
 from cqs.service import queues
-from tests.cluster import Town
+from tests.support.cluster import Town
 
 
 @pytest.mark.parametrize("expired", ["purger", "sender"])

@@ -12,7 +12,7 @@ from cqs.errors import QueueDoesNotExist
 from cqs.queue import Queue, QueueName, Redrive, Settings
 from cqs.service import queues
 from cqs.store.definitions import decode_queue, encode_queue
-from tests.engine import make_bench
+from tests.support.engine import make_bench
 
 ACCOUNT = "000000000000"
 

@@ -9,8 +9,8 @@ from cqs.coherence.queues.registry_sync import SYNC_MS
 from cqs.coherence.state.dirty_marks import FRESH_S
 from cqs.errors import StoreUnavailable
 from cqs.service.delete import delete
-from tests.cluster import PLACE, two_nodes, waits_for_marks
-from tests.waiting import yield_a_while, yield_until
+from tests.support.cluster import PLACE, two_nodes, waits_for_marks
+from tests.support.waiting import yield_a_while, yield_until
 
 CALLS = 20
 FRESH_MS = round(FRESH_S * 1_000)

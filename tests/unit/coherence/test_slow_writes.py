@@ -6,7 +6,7 @@ import pytest
 
 from cqs.coherence.evidence.intents import SLOW_MS, Intents
 from cqs.events import Found, Write
-from tests.engine import make_bench
+from tests.support.engine import make_bench
 
 
 @pytest.mark.parametrize("is_slow", [False, True])

@@ -18,8 +18,8 @@ from cqs.service.send import MessageInput, send
 from cqs.service.shards import drain
 from cqs.sharding.routing import find_shard
 from cqs.store.interface import Unreadable
-from tests.cluster import Town
-from tests.engine import ACCOUNT, sleeping
+from tests.support.cluster import Town
+from tests.support.engine import ACCOUNT, sleeping
 from tests.unit.service.topics.publishing import create_topic, listen, publish, subscribe
 
 KEY = (Attribute("cqs.key", "String", b"k"),)

@@ -15,7 +15,7 @@ from cqs.testing.clock import ManualClock
 from cqs.util import files
 from tests.contract.sqlite.home import SqliteHome
 from tests.contract.store.home import Maker, held
-from tests.needs import absent
+from tests.support.needs import absent
 
 BODY = "a body that can be found in the file"
 

@@ -11,8 +11,8 @@ import pytest
 
 from cqs.commands import progress
 from cqs.util.terminal import escape_json
-from tests.patching import replace_in
 from tests.protocol.measured import measured
+from tests.support.patching import replace_in
 from tests.unit.commands.test_server_commands import Shell, ids
 from tests.unit.service.moves.dead_letters import one_pair
 

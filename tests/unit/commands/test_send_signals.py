@@ -14,9 +14,9 @@ import pytest
 from cqs.commands.messages.line_sender import LineSender
 from cqs.commands.server_command import Session
 from cqs.service.message_lines import LineFormat
-from tests import launcher
+from tests.support import launcher
+from tests.support.waiting import WAIT_S_MAX
 from tests.unit.commands.test_server_commands import Shell, shell
-from tests.waiting import WAIT_S_MAX
 
 __all__ = ["shell"]
 

@@ -16,10 +16,10 @@ from cqs.client import CallFailed
 from cqs.commands.messages import receive, redrive
 from cqs.commands.server_command import table
 from cqs.store.interface import PairServer, StoreHost, StoreReport
-from tests.cluster import unserved
-from tests.patching import replace_in
 from tests.protocol.measured import Measured, measured
 from tests.protocol.world import STANDARD, make_world
+from tests.support.cluster import unserved
+from tests.support.patching import replace_in
 from tests.unit.service.moves.dead_letters import one_pair, running
 
 NOBODY = "00000000-0000-4000-8000-000000000000"

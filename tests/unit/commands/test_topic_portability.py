@@ -17,8 +17,8 @@ from cqs.runtime import declared_topics
 from cqs.service.engine import Tuning
 from cqs.service.topics import topics
 from cqs.topic import TopicName
-from tests.engine import ACCOUNT, make_bench
 from tests.protocol.measured import measured
+from tests.support.engine import ACCOUNT, make_bench
 from tests.unit.commands.test_server_commands import Shell
 from tests.unit.commands.test_topic import SNS
 

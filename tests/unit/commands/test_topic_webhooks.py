@@ -7,7 +7,18 @@ import pytest
 from cqs import limits
 from cqs.api import operations
 from tests.protocol.measured import measured
-from tests.subscribers import FAILURE, LOOPBACK, MASKED, PASSWORD, PLAIN, URL, count_backlog, fail, keep, subscribe
+from tests.support.subscribers import (
+    FAILURE,
+    LOOPBACK,
+    MASKED,
+    PASSWORD,
+    PLAIN,
+    URL,
+    count_backlog,
+    fail,
+    keep,
+    subscribe,
+)
 from tests.unit.commands.test_server_commands import Shell
 from tests.unit.commands.test_topic import SNS, SQS, topic
 

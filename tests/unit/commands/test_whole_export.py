@@ -15,7 +15,7 @@ from cqs.sharding.shard import shard_of
 from cqs.store.interface import Unreadable
 from cqs.transfer import copying
 from tests.protocol.measured import measured
-from tests.subscribers import FAILURE, LOOPBACK, PLAIN, count_backlog, fail, keep
+from tests.support.subscribers import FAILURE, LOOPBACK, PLAIN, count_backlog, fail, keep
 from tests.unit.commands.test_export_import import failure
 from tests.unit.commands.test_refused_copies import NEW, refuse
 from tests.unit.commands.test_server_commands import Shell

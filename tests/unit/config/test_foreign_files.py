@@ -11,8 +11,8 @@ from cqs.config import load, report
 from cqs.errors import ConfigError
 from cqs.queue import QueueName
 from cqs.runtime import declared_queues, declared_topics
-from tests.engine import make_bench
-from tests.subscribers import LOOPBACK
+from tests.support.engine import make_bench
+from tests.support.subscribers import LOOPBACK
 
 ELASTICMQ = """\
 include classpath("application.conf")

@@ -12,7 +12,7 @@ from cqs.config.cloudformation.template import Stack
 from cqs.errors import ConfigError
 from cqs.queue import QueueName
 from cqs.runtime import declared_queues, declared_topics
-from tests.engine import make_bench
+from tests.support.engine import make_bench
 
 TEMPLATES = Path(__file__).with_name("templates")
 HEAD = """\

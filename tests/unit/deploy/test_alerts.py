@@ -12,7 +12,7 @@ from typing import NamedTuple
 import pytest
 import yaml
 
-from tests.needs import needs
+from tests.support.needs import needs
 from tests.unit.deploy.test_monitoring import PROMETHEUS, alerts
 
 

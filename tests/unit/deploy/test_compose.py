@@ -17,7 +17,7 @@ from click.testing import CliRunner
 from cqs.cli import cli
 from cqs.config import load
 from cqs.runtime.open_files import FILES_RESERVED
-from tests.needs import needs
+from tests.support.needs import needs
 from tests.unit.sources import ROOT
 
 COMPOSE = ROOT / "deploy" / "compose"

@@ -15,10 +15,10 @@ from cqs.config import Config, load
 from cqs.config.settings import settings
 from deploy.helm.manifests import CHART, EXAMPLES, MANIFESTS, REPOSITORY, render_manifests
 from spark_jobs import streaming
-from tests import launcher
 from tests.integration.certificates import make_certificate
-from tests.needs import absent
 from tests.sdk.toolchains import helm_folder, kubernetes_schemas_folder
+from tests.support import launcher
+from tests.support.needs import absent
 from tests.unit.sources import ROOT
 
 pytestmark = pytest.mark.extended

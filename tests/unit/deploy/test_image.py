@@ -19,10 +19,10 @@ from cqs.config import load
 from cqs.runtime.sockets import is_local
 from deploy.cluster.ports import free_ports
 from deploy.compose import entrypoint
-from tests import wheel
 from tests.integration.certificates import make_certificate, tls_flags
 from tests.integration.process import ROOT, serving_by
-from tests.waiting import wait_until
+from tests.support import wheel
+from tests.support.waiting import wait_until
 
 OPEN = {"CQS_HOST": "0.0.0.0", "CQS_OPEN_TO_NETWORK": "true"}
 

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from cqs.metrics.declarations import ALL, Kind, Metric
-from tests.needs import needs
+from tests.support.needs import needs
 from tests.unit.sources import ROOT
 
 PROMETHEUS, GRAFANA = ROOT / "deploy" / "prometheus", ROOT / "deploy" / "grafana"

@@ -13,9 +13,9 @@ import pytest
 import yaml
 
 import cqs
-from tests import wheel
-from tests.needs import absent
 from tests.sdk.toolchains import ROOT, actionlint_program
+from tests.support import wheel
+from tests.support.needs import absent
 
 WORKFLOWS = ROOT / ".github" / "workflows"
 JOBS = yaml.safe_load((WORKFLOWS / "release.yml").read_text())["jobs"]

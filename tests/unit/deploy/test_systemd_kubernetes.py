@@ -19,7 +19,7 @@ from cqs.runtime.open_files import FILES_RESERVED
 from cqs.util.private_file import is_private
 from deploy.helm.manifests import CHART
 from deploy.helm.schema import SCHEMA, render_schema
-from tests.needs import needs
+from tests.support.needs import needs
 from tests.unit.sources import ROOT
 
 KUBERNETES = ROOT / "deploy" / "kubernetes"

@@ -6,7 +6,7 @@ from cqs.doctor.examine import examine
 from cqs.queue import Redrive
 from cqs.service import queues, tags
 from cqs.store.sqlite.store import SqliteStore
-from tests.engine import make_bench
+from tests.support.engine import make_bench
 
 
 async def test_missing_dead_letter_queue_and_misspelt_tag_are_named(tmp_path):

@@ -17,8 +17,8 @@ from cqs.store.sqlite import probe
 from cqs.store.sqlite.schema import FILE_NAME
 from cqs.store.sqlite.store import SqliteStore
 from cqs.util.finding import Finding, Level
-from tests.engine import ACCOUNT, make_bench
-from tests.patching import replace_in
+from tests.support.engine import ACCOUNT, make_bench
+from tests.support.patching import replace_in
 
 
 async def errors_of(flags: dict[str, object], file: Path | None = None) -> list[Finding]:

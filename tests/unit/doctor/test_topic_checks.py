@@ -11,8 +11,8 @@ from cqs.service import queues
 from cqs.service.topics import subscriptions
 from cqs.store.sqlite.store import SqliteStore
 from cqs.util.finding import Level
-from tests.engine import make_bench
-from tests.subscribers import FAILURE, LOOPBACK, MASKED, PLAIN, URL, fail, subscribe
+from tests.support.engine import make_bench
+from tests.support.subscribers import FAILURE, LOOPBACK, MASKED, PLAIN, URL, fail, subscribe
 from tests.unit.service.topics.publishing import arn_of, create_topic, listen
 
 OTHER = "111122223333"

@@ -11,7 +11,7 @@ from cqs.service.topics import subscriptions, topics
 from cqs.service.topics.publish import Origin, publish
 from cqs.topic import Notification, TopicName
 from cqs.util.allowed_hosts import AllowedHosts
-from tests.engine import ACCOUNT, make_bench
+from tests.support.engine import ACCOUNT, make_bench
 from tests.unit.journal.bench import JournalBench
 
 

@@ -8,7 +8,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 import pytest
 
 from cqs.journal.archive import HOUR_MS, open_archive
-from tests.s3_server import S3Server, serve_s3
+from tests.support.s3_server import S3Server, serve_s3
 
 NOON_MS = 1_769_860_800_000
 

@@ -16,9 +16,9 @@ from cqs.journal.archive import open_archive
 from cqs.journal.uploader import NEW_REASON_MS, Uploader
 from cqs.journal.uploading import Backlog
 from cqs.testing.clock import ManualClock
-from tests.needs import needs
-from tests.s3_server import S3Server, write_certificates
-from tests.tls import certificate
+from tests.support.needs import needs
+from tests.support.s3_server import S3Server, write_certificates
+from tests.support.tls import certificate
 
 NO_KEYS = {"AWS_ACCESS_KEY_ID": "", "AWS_SECRET_ACCESS_KEY": ""}
 TOKEN = "IQoJb3JpZ2luX2Vj+/" * 9

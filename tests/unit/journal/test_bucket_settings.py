@@ -5,7 +5,7 @@ from botocore.endpoint_provider import EndpointProvider
 from botocore.loaders import Loader
 
 from cqs.journal.bucket_settings import read_settings
-from tests.s3_server import S3Server
+from tests.support.s3_server import S3Server
 
 IDENTITY = {"AWS_WEB_IDENTITY_TOKEN_FILE": "token", "AWS_ROLE_ARN": "arn:aws:iam::1:role/a"}
 LOADER = Loader()

@@ -25,7 +25,7 @@ from cqs.journal.recovery import leave_unended
 from cqs.testing.clock import ManualClock
 from cqs.testing.journal import JournalHere
 from cqs.util.files import lock, wait_for_lock
-from tests.patching import replace_in
+from tests.support.patching import replace_in
 from tests.unit.journal.bench import QUEUE, JournalBench, lines_of
 
 

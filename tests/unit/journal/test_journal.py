@@ -24,7 +24,7 @@ from cqs.message import Attribute, Message
 from cqs.pool import Pool
 from cqs.queue import Settings
 from cqs.receipt import Receipt
-from tests.patching import replace_in
+from tests.support.patching import replace_in
 from tests.unit.journal.bench import QUEUE, JournalBench
 
 

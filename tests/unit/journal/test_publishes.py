@@ -9,7 +9,7 @@ from click.testing import CliRunner
 
 from cqs.cli import cli
 from cqs.errors import QueueDoesNotExist, StoreUnavailable
-from tests.engine import ACCOUNT
+from tests.support.engine import ACCOUNT
 from tests.unit.journal.publishing import Publishing, arn_of
 
 

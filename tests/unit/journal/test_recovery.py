@@ -32,8 +32,8 @@ from cqs.message import Message
 from cqs.receipt import Receipt
 from cqs.service import visibility
 from cqs.testing.clock import ManualClock
-from tests.engine import make_bench
-from tests.patching import replace_in
+from tests.support.engine import make_bench
+from tests.support.patching import replace_in
 from tests.unit.journal.bench import QUEUE, JournalBench, lines_of
 from tests.unit.journal.test_journal import receive_of
 

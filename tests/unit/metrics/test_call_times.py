@@ -19,9 +19,9 @@ from cqs.queue import Queue
 from cqs.service import delete, poll, receive, send
 from cqs.service.message_rules import MessageInput
 from cqs.service.receive import ReceiveRequest
-from tests.engine import Bench
 from tests.protocol.measured import measured_bench
-from tests.waiting import yield_until
+from tests.support.engine import Bench
+from tests.support.waiting import yield_until
 
 MS = 1_000_000
 TOOK_NS = 3 * MS

@@ -20,7 +20,7 @@ from cqs.sharding.shard import Shard
 from cqs.store.interface import Store
 from cqs.store.memory import MemoryStore
 from cqs.testing.clock import ManualClock
-from tests.engine import FailingCache
+from tests.support.engine import FailingCache
 
 
 def depth_of(uid: int, **counts: int) -> Depth:

@@ -13,10 +13,10 @@ from cqs.service import counts
 from cqs.service.delete import delete
 from cqs.service.engine import Tuning
 from cqs.service.send import MessageInput, send_batch
-from tests.cluster import Town
-from tests.engine import make_bench, no_pause, sleeping
-from tests.needs import needs
-from tests.redis_server import RedisProcess
+from tests.support.cluster import Town
+from tests.support.engine import make_bench, no_pause, sleeping
+from tests.support.needs import needs
+from tests.support.redis_server import RedisProcess
 
 MINUTE_MS, HOUR_MS = 60_000, 3_600_000
 each_kind = pytest.mark.parametrize(

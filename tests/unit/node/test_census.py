@@ -25,8 +25,8 @@ from cqs.testing.clock import ManualClock
 from cqs.testing.journal import JournalHere
 from cqs.topic import KEPT_ACCOUNT
 from cqs.util.failures import Failures
-from tests.cluster import two_nodes
-from tests.engine import make_bench
+from tests.support.cluster import two_nodes
+from tests.support.engine import make_bench
 from tests.unit.journal.bench import lines_of
 
 

@@ -22,9 +22,9 @@ from cqs.store.coordination import PERIOD_MS as MARK_MS
 from cqs.store.interface import LATE_MS_MAX, Move
 from cqs.testing.clock import ManualClock
 from cqs.testing.journal import JournalHere
-from tests.cluster import two_nodes
 from tests.contract.store.home import held
-from tests.engine import make_bench
+from tests.support.cluster import two_nodes
+from tests.support.engine import make_bench
 from tests.unit.journal.bench import lines_of
 
 RETENTION_MS = 600_000

@@ -7,8 +7,8 @@ from cqs.cluster.home_status import read_home_status
 from cqs.node import statistics
 from cqs.node.statistics import Sampler
 from cqs.sharding.shard import shard_of
-from tests.cluster import Town
-from tests.engine import make_bench
+from tests.support.cluster import Town
+from tests.support.engine import make_bench
 from tests.unit.node.test_statistics import ready
 from tests.unit.service.shards.test_shards import create, key_on, send_to_each
 

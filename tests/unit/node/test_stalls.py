@@ -19,9 +19,9 @@ from cqs.service.pools import tenants
 from cqs.service.send import MessageInput, send_batch
 from cqs.sharding.shard import shard_of
 from cqs.store.scans import StoreScans
-from tests.cluster import Town
-from tests.engine import make_bench
 from tests.protocol.measured import measured
+from tests.support.cluster import Town
+from tests.support.engine import make_bench
 
 HOUR_MS = 3_600_000
 POOL = {"cqs:pool": "true"}

@@ -17,10 +17,10 @@ from cqs.node.statistics import PASS_S_MAX, Sampler
 from cqs.queue import Queue
 from cqs.sharding.shard import Shard, shard_of
 from cqs.util.aio import cancel_all
-from tests.cluster import Town, two_datacenters
-from tests.engine import Bench
 from tests.protocol.measured import measured_bench
-from tests.waiting import yield_until
+from tests.support.cluster import Town, two_datacenters
+from tests.support.engine import Bench
+from tests.support.waiting import yield_until
 
 
 def last(ring: Ring, bench: Bench) -> dict[str, float | None]:

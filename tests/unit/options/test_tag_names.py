@@ -13,7 +13,7 @@ from cqs.options.table import TAGS, Fits
 from cqs.options.tag_names import KNOWN, describe_unknown_tags, describe_unused_tags
 from cqs.queue import QueueName
 from cqs.service import queues, tags
-from tests.engine import ACCOUNT, make_bench
+from tests.support.engine import ACCOUNT, make_bench
 
 
 def test_known_tags_are_those_that_the_source_names():

@@ -18,8 +18,8 @@ from cqs.store.cassandra.backend import build_options
 from cqs.store.cassandra.driver.names import find_certificate_name
 from cqs.store.cassandra.driver.reactor import build_connection_class
 from tests.integration.doctor_case import doctor
-from tests.patching import replace_in
-from tests.tls import certificate
+from tests.support.patching import replace_in
+from tests.support.tls import certificate
 from tests.unit.store.cassandra.driver.fake_node import FakeNode
 
 

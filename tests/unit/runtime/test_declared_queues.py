@@ -10,7 +10,7 @@ from cqs.config.queues import read_queues
 from cqs.errors import ConfigError
 from cqs.queue import QueueName
 from cqs.runtime import declared_queues
-from tests.engine import ACCOUNT, Bench, make_bench
+from tests.support.engine import ACCOUNT, Bench, make_bench
 
 
 @pytest.fixture

@@ -17,7 +17,7 @@ from cqs.identity import Caller
 from cqs.runtime import declared_queues, declared_topics
 from cqs.service.topics import subscriptions
 from cqs.service.topics.registry import TopicRegistry
-from tests.engine import ACCOUNT, make_bench
+from tests.support.engine import ACCOUNT, make_bench
 
 TOPIC = '[[topic]]\nname = "t"\n'
 SUBSCRIPTION = f'{TOPIC}[[topic.subscription]]\nqueue = "a"\n'

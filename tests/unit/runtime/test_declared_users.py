@@ -11,7 +11,7 @@ from cqs.auth.policy.identity import compose
 from cqs.config import load
 from cqs.errors import StoreUnavailable
 from cqs.runtime import declared_users
-from tests.engine import make_bench
+from tests.support.engine import make_bench
 from tests.unit.auth.auth_node import make_auth_node
 
 

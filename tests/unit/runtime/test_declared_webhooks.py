@@ -5,8 +5,8 @@ import json
 import pytest
 
 from cqs.errors import ConfigError
-from tests.engine import make_bench
-from tests.subscribers import LOOPBACK, MASKED, PASSWORD, URL, count_backlog, subscribe
+from tests.support.engine import make_bench
+from tests.support.subscribers import LOOPBACK, MASKED, PASSWORD, URL, count_backlog, subscribe
 from tests.unit.runtime.test_declared_topics import TOPIC, declare
 
 SUBSCRIPTION = f"{TOPIC}[[topic.subscription]]\n"

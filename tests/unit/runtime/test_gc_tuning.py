@@ -12,8 +12,8 @@ import pytest
 from cqs.runtime import gc_tuning
 from cqs.service import queues
 from cqs.service.delete import delete
-from tests.collector import collector_off
-from tests.engine import Bench, make_bench
+from tests.support.collector import collector_off
+from tests.support.engine import Bench, make_bench
 
 _CIRCLES = """
 import gc

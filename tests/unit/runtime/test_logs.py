@@ -19,7 +19,7 @@ import pytest
 import structlog
 
 from cqs.runtime import logs
-from tests.patching import replace_in
+from tests.support.patching import replace_in
 
 
 @pytest.fixture

@@ -25,8 +25,8 @@ from cqs.store.interface import StoreHost, StoreReport
 from cqs.testing.clock import ManualClock
 from cqs.util.disclosure import Refusal
 from cqs.util.failures import CACHE, STORE, Work
-from tests.cluster import Town
-from tests.engine import make_bench
+from tests.support.cluster import Town
+from tests.support.engine import make_bench
 
 
 class Place:

@@ -11,7 +11,7 @@ import pytest
 from cqs.config.settings import Listening
 from cqs.errors import CannotStart, ConfigError
 from cqs.runtime.sockets import advertised_url, local_url, open_sockets
-from tests.patching import replace_in
+from tests.support.patching import replace_in
 
 
 @contextmanager

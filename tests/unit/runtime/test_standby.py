@@ -11,7 +11,7 @@ from cqs.runtime import standby
 from cqs.store.election import StandbyHealth
 from cqs.testing.clock import ManualClock
 from cqs.util.failures import STORE, Failures, Work
-from tests.waiting import until
+from tests.support.waiting import until
 
 
 class Standby:

@@ -11,8 +11,8 @@ from cqs.errors import ConfigError
 from cqs.runtime.webhook_client import WebhookClient
 from cqs.service.webhooks.sender import NoAnswer
 from cqs.util.allowed_hosts import AllowedHosts
-from tests.receiver import HANG, Receiver
-from tests.tls import certificate
+from tests.support.receiver import HANG, Receiver
+from tests.support.tls import certificate
 
 
 @asynccontextmanager

@@ -14,8 +14,8 @@ from cqs.service import delete, queues, visibility
 from cqs.service.engine import Engine
 from cqs.service.moves import tasks as move_tasks
 from cqs.service.moves.runner import step
-from tests.cluster import two_nodes
-from tests.engine import make_bench, no_pause, sleeping
+from tests.support.cluster import two_nodes
+from tests.support.engine import make_bench, no_pause, sleeping
 from tests.unit.service.moves.dead_letters import one_pair
 
 HOUR_MS = 3_600_000

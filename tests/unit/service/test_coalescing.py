@@ -14,7 +14,7 @@ from cqs.runtime import wiring
 from cqs.service.delete import delete, delete_batch
 from cqs.service.send import MessageInput, send, send_batch
 from cqs.store.backend import MemoryBackend
-from tests.engine import make_bench
+from tests.support.engine import make_bench
 
 
 def spy(bench, name):

@@ -15,9 +15,9 @@ from cqs.service import counts
 from cqs.service import queues as queues_service
 from cqs.service.peek import with_messages
 from cqs.sharding.shard import Shard, shard_of
-from tests.cache_servers import MemoryConnector
-from tests.cluster import PLACE, configure
-from tests.engine import Bench, make_bench
+from tests.support.cache_servers import MemoryConnector
+from tests.support.cluster import PLACE, configure
+from tests.support.engine import Bench, make_bench
 
 
 async def lost(bench: Bench, name: str) -> Queue:

@@ -6,8 +6,8 @@ import pytest
 
 from cqs.service.receive import ReceiveRequest, receive
 from cqs.sharding.shard import shard_of
-from tests.engine import make_bench
-from tests.waiting import yield_until
+from tests.support.engine import make_bench
+from tests.support.waiting import yield_until
 
 
 @pytest.mark.parametrize("others", [0, 1_500])

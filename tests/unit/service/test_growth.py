@@ -15,7 +15,7 @@ from cqs.service import queue_update
 from cqs.service.pools import tenants
 from cqs.service.topics import subscriptions, topics
 from cqs.topic import Subscription
-from tests.engine import ACCOUNT, make_bench
+from tests.support.engine import ACCOUNT, make_bench
 from tests.unit.auth.auth_node import OURS, make_auth_node
 from tests.unit.service.topics.publishing import arn_of, create_topic, subscribe
 

@@ -10,8 +10,8 @@ from cqs.service import receive
 from cqs.service.delete import delete
 from cqs.service.engine import Tuning
 from cqs.service.receive import ReceiveRequest
-from tests.engine import make_bench
-from tests.waiting import yield_until
+from tests.support.engine import make_bench
+from tests.support.waiting import yield_until
 
 GIVE_UP_S = 60
 

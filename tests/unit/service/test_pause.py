@@ -15,9 +15,9 @@ from cqs.service import delete, queues, revisibility, tags
 from cqs.service.engine import Tuning
 from cqs.service.pause import find_ends, pause, resume
 from cqs.service.receive import ReceiveRequest, receive
-from tests.cluster import two_nodes
-from tests.engine import ended, make_bench
-from tests.waiting import yield_until
+from tests.support.cluster import two_nodes
+from tests.support.engine import ended, make_bench
+from tests.support.waiting import yield_until
 
 KINDS = {
     "standard": {},

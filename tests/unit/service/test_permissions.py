@@ -11,7 +11,7 @@ import pytest
 from cqs.errors import InvalidAttributeValue, InvalidParameterValue, MissingParameter, OverLimit, QueueDoesNotExist
 from cqs.queue import Queue
 from cqs.service import permissions, queues
-from tests.engine import ACCOUNT, Bench, make_bench
+from tests.support.engine import ACCOUNT, Bench, make_bench
 
 OTHER = "111111111111"
 THIRD = "222222222222"

@@ -21,9 +21,9 @@ from cqs.service import queues
 from cqs.service.engine import Tuning
 from cqs.service.receive import ReceiveRequest, receive
 from cqs.sharding.shard import Shard, shard_of
-from tests.cluster import Town
-from tests.engine import make_bench
-from tests.waiting import yield_until
+from tests.support.cluster import Town
+from tests.support.engine import make_bench
+from tests.support.waiting import yield_until
 
 LAX = Tuning(is_purge_wait_on=False)
 

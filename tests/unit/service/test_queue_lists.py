@@ -11,7 +11,7 @@ from cqs.errors import InvalidParameterValue
 from cqs.queue import Queue, QueueName, Redrive
 from cqs.service import counts as counting
 from cqs.service import queues
-from tests.engine import ACCOUNT, Bench, make_bench
+from tests.support.engine import ACCOUNT, Bench, make_bench
 
 List = Callable[[str, int | None], tuple[list[Queue], str]]
 

@@ -20,7 +20,7 @@ from cqs.queue import DedupScope, Redrive, ThroughputLimit
 from cqs.service import queues, tags
 from cqs.service.send import MessageInput, send
 from cqs.sharding.shard import shard_of
-from tests.engine import make_bench
+from tests.support.engine import make_bench
 
 
 async def test_change_is_durable_and_dated() -> None:

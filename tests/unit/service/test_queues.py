@@ -20,8 +20,8 @@ from cqs.queue import DedupScope, Queue, QueueName, Redrive, RedriveAllow, Redri
 from cqs.service import queues
 from cqs.service.engine import Tuning
 from cqs.sharding.shard import shard_of
-from tests.cluster import Town
-from tests.engine import ACCOUNT, Bench, make_bench
+from tests.support.cluster import Town
+from tests.support.engine import ACCOUNT, Bench, make_bench
 
 FIFO = {"is_fifo": True}
 

@@ -9,9 +9,9 @@ from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.queue import QueueName
 from cqs.service import queues
 from cqs.service.moves import tasks as move_tasks
-from tests.engine import ACCOUNT, make_bench
+from tests.support.engine import ACCOUNT, make_bench
+from tests.support.waiting import yield_until
 from tests.unit.service.moves.dead_letters import newest, one_pair, running
-from tests.waiting import yield_until
 
 ORDERS = QueueName(ACCOUNT, "orders")
 LOST = OutcomeUnknown("lost answer")

@@ -7,7 +7,7 @@ import pytest
 from cqs.cache.interface import Revealed
 from cqs.service import queues, revisibility
 from cqs.sharding.shard import Shard
-from tests.engine import Bench, make_bench
+from tests.support.engine import Bench, make_bench
 
 MINUTE_MS, HOUR_MS = 60_000, 3_600_000
 

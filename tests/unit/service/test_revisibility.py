@@ -14,9 +14,9 @@ from cqs.cache.interface import VESTING_LEASE_MS
 from cqs.errors import CacheUnavailable
 from cqs.service.revisibility import PAUSE_MAX_MS, PAUSE_MIN_MS, STAND_IN_MS, TURN_MS, build_loop, step
 from cqs.sharding.shard import shard_of
-from tests.cluster import Town
-from tests.engine import make_bench
-from tests.waiting import yield_until
+from tests.support.cluster import Town
+from tests.support.engine import make_bench
+from tests.support.waiting import yield_until
 
 STEPS_AWAY = 100
 

@@ -11,7 +11,7 @@ from cqs.service.moves import runner
 from cqs.service.moves import tasks as move_tasks
 from cqs.store.interface import MOVE_TASKS_KEPT
 from cqs.testing.clock import ManualClock
-from tests.engine import make_bench
+from tests.support.engine import make_bench
 from tests.unit.service.moves.dead_letters import carry_out, newest, one_pair
 
 HOUR_MS = 3_600_000

@@ -7,7 +7,7 @@ import pytest
 from cqs.errors import InvalidParameterValue, QueueDoesNotExist
 from cqs.queue import Queue, QueueName
 from cqs.service import queues, tags
-from tests.engine import ACCOUNT, Bench, make_bench
+from tests.support.engine import ACCOUNT, Bench, make_bench
 
 
 def tags_of(bench: Bench, queue: Queue) -> dict[str, str]:

@@ -4,7 +4,7 @@ import pytest
 
 from cqs.errors import ReceiptHandleExpired, ServiceUnavailable
 from cqs.service import visibility
-from tests.engine import make_bench
+from tests.support.engine import make_bench
 
 
 async def receive_twice(bench, queue):

@@ -22,7 +22,7 @@ from cqs.store.postgres.password import PasswordCommand, PasswordFile
 from cqs.store.postgres.url import parse
 from cqs.util.child_process import build_environment
 from cqs.util.descendants import read_processes
-from tests.waiting import until
+from tests.support.waiting import until
 
 WITH_CHILD = "sleep 600 & echo $$ $! > pids.new; mv pids.new pids"
 

@@ -11,7 +11,7 @@ from cqs.errors import ConfigError
 from cqs.runtime.backends import build_backend
 from cqs.store.postgres import keepalive
 from cqs.store.postgres.url import parse
-from tests.patching import ABSENT, replace_in
+from tests.support.patching import ABSENT, replace_in
 
 
 @pytest.mark.parametrize(

@@ -13,7 +13,7 @@ import pytest
 
 from cqs.util.child_process import Child
 from cqs.util.frames import take_frames
-from tests.patching import replace_in
+from tests.support.patching import replace_in
 
 BIG = 32 << 20
 """More than a socket takes at once."""

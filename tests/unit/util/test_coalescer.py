@@ -8,7 +8,7 @@ from contextvars import ContextVar
 import pytest
 
 from cqs.util.coalescer import Coalescer, SerialCoalescer
-from tests.waiting import yield_a_while
+from tests.support.waiting import yield_a_while
 
 
 class Runs:

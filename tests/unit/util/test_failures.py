@@ -11,7 +11,7 @@ from cqs.sharding.shard import shard_of
 from cqs.testing.clock import ManualClock
 from cqs.util.failures import RETRY_S, STORE, SUBJECTS_MAX, Failures, Work, report_failure
 from cqs.util.loops import DONE, Loop
-from tests.engine import make_bench
+from tests.support.engine import make_bench
 
 REFUSED = StoreUnavailable("A guardrail is violated.")
 FILL, SWEEP = Work("fill", "Nothing is filled."), Work("sweep", "Nothing is swept.")

@@ -11,9 +11,9 @@ from structlog.testing import capture_logs
 from cqs.clock import SystemClock
 from cqs.util import resolver as module
 from cqs.util.resolver import Resolver, Unresolved, connect_first
-from tests.patching import replace_in
-from tests.tls import certificate
-from tests.waiting import until
+from tests.support.patching import replace_in
+from tests.support.tls import certificate
+from tests.support.waiting import until
 
 OLD, NEW = "127.0.0.2", "127.0.0.3"
 DOWN, DENIED = socket.gaierror(socket.EAI_AGAIN, "Try again"), socket.gaierror(socket.EAI_NONAME, "Unknown")

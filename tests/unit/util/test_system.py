@@ -12,7 +12,7 @@ import pytest
 
 from cqs.store.sqlite.schema import connect
 from cqs.util import system
-from tests.patching import ABSENT, replace_in
+from tests.support.patching import ABSENT, replace_in
 
 
 @pytest.fixture

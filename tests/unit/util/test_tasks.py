@@ -14,8 +14,8 @@ from cqs.testing.clock import ManualClock
 from cqs.util import tasks as background_module
 from cqs.util.failures import LASTING_S, Failures, Work
 from cqs.util.tasks import SILENT_S_MAX, TURNS_AT_ONCE, Background
-from tests.engine import make_bench
-from tests.waiting import yield_until
+from tests.support.engine import make_bench
+from tests.support.waiting import yield_until
 
 
 class Works:

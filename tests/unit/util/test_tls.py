@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from cqs.util.tls import build_client_context
-from tests.needs import needs
-from tests.tls import issue
+from tests.support.needs import needs
+from tests.support.tls import issue
 
 
 def shake_hands(authority, certificate, host):

@@ -33,10 +33,10 @@ from cqs.errors import (
 from cqs.identity import Caller, Circumstances, Role
 from cqs.queue import Queue
 from cqs.service import queues
+from tests.support.waiting import yield_until
 from tests.unit.api.auth.sigv4_requests import Raw, edited, replaced
 from tests.unit.api.signed_world import URL, SignedApiHarness, make_signed_world, members, request_of, said
 from tests.unit.auth.auth_node import OURS, THEIRS, make_auth_node
-from tests.waiting import yield_until
 
 PROXIES = [ip_network("10.0.0.0/8"), ip_network("fd00::/8")]
 

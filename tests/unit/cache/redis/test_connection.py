@@ -11,7 +11,7 @@ import pytest
 from cqs.cache.redis.connection import Connection, Send
 from cqs.cache.redis.replies import PROTECTED
 from cqs.cache.redis.url import Address
-from tests.waiting import yield_until
+from tests.support.waiting import yield_until
 
 DENIED = b"-DENIED Redis is running in protected mode because protected mode is enabled and no password is set.\r\n"
 

@@ -7,7 +7,7 @@ from cqs.cluster.homes import AWAY_MS
 from cqs.coherence.datacenters.home_cache import HomeCache
 from cqs.service.delete import delete
 from cqs.sharding.shard import shard_of
-from tests.cluster import SECOND_MS, Town, two_datacenters, waits_for_marks
+from tests.support.cluster import SECOND_MS, Town, two_datacenters, waits_for_marks
 
 
 async def test_shards_whose_home_is_elsewhere_are_named_whatever_this_cache_has():

@@ -8,8 +8,8 @@ from cqs.errors import OutcomeUnknown
 from cqs.node import bootstrap
 from cqs.sharding.server_list import ServerState
 from cqs.sharding.shard import shard_of
-from tests.cluster import Town, two_datacenters, two_nodes
-from tests.engine import make_bench
+from tests.support.cluster import Town, two_datacenters, two_nodes
+from tests.support.engine import make_bench
 
 
 def record(bench):

@@ -7,9 +7,9 @@ import pytest
 from cqs.queue import Redrive
 from cqs.service import queues
 from cqs.service.moves import tasks as move_tasks
-from tests.intents import make_guarded_bench, remove_rows
 from tests.protocol.extension_world import told
 from tests.protocol.world import make_world
+from tests.support.intents import make_guarded_bench, remove_rows
 from tests.unit.service.moves.dead_letters import carry_out, one_pair
 
 

@@ -15,7 +15,7 @@ from cqs.service.moves import runner, tasks
 from cqs.store.damage import Damaged
 from cqs.store.interface import LATE_MS_MAX
 from cqs.store.scans import StoreScans
-from tests.intents import make_guarded_bench, remove_rows
+from tests.support.intents import make_guarded_bench, remove_rows
 from tests.unit.service.moves.dead_letters import one_pair
 
 BOTH = pytest.mark.parametrize("is_done", [True, False])

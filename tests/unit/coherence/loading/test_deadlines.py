@@ -15,10 +15,10 @@ from cqs.service.send import MessageInput, send_batch
 from cqs.store.interface import LEASE_SOON_MS
 from cqs.store.sqlite.store import SqliteStore
 from cqs.testing.clock import ManualClock
-from tests.cache_servers import WatchedCache
-from tests.engine import Failing, make_bench
-from tests.needs import needs
-from tests.redis_server import RedisProcess, router_over, server_at, started
+from tests.support.cache_servers import WatchedCache
+from tests.support.engine import Failing, make_bench
+from tests.support.needs import needs
+from tests.support.redis_server import RedisProcess, router_over, server_at, started
 from tests.unit.service.topics.publishing import create_topic, publish
 from tests.unit.service.webhooks.posting import TUNING, Calls, add_webhook, find_backlog, settle
 

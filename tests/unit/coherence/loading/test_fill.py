@@ -15,7 +15,7 @@ from cqs.service.moves import tasks as move_tasks
 from cqs.service.visibility import change
 from cqs.sharding.shard import Shard, shard_of
 from cqs.store.interface import Stored
-from tests.engine import Bench, make_bench
+from tests.support.engine import Bench, make_bench
 from tests.unit.service.moves.dead_letters import newest, one_pair
 
 PATIENCE_S = 90

@@ -11,7 +11,7 @@ from cqs.service.receive import ReceiveRequest, receive
 from cqs.sharding.shard import shard_of
 from cqs.store.coordination import MemoryCluster, MemoryCoordination
 from cqs.testing.clock import ManualClock
-from tests.cluster import PLACE, two_nodes
+from tests.support.cluster import PLACE, two_nodes
 
 HOUR_MS = 3_600_000
 BOTH_UNCOUNTED = [("7", 1), ("8", 1)]

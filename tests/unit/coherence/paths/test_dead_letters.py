@@ -12,8 +12,8 @@ from cqs.service.message_rules import MessageInput
 from cqs.service.pools import leases
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import READ_AT_ONCE
-from tests.cluster import Town
-from tests.engine import make_bench, run_loop
+from tests.support.cluster import Town
+from tests.support.engine import make_bench, run_loop
 
 MINUTE_MS = 60_000
 TAG, POOL = {"cqs:expired": "dead-letter"}, {"cqs:pool": "true"}

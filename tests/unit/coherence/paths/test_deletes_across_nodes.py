@@ -16,8 +16,8 @@ from cqs.service.receive import Delivery
 from cqs.service.visibility import change
 from cqs.sharding.shard import shard_of
 from cqs.store.coordination import DirtyMark
-from tests.cluster import PLACE, Town, two_nodes, waits_for_marks
-from tests.engine import Bench, no_pause, sleeping
+from tests.support.cluster import PLACE, Town, two_nodes, waits_for_marks
+from tests.support.engine import Bench, no_pause, sleeping
 
 SECOND_MS = 1_000
 

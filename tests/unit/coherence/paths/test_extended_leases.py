@@ -12,7 +12,7 @@ from cqs.service.delete import delete
 from cqs.service.visibility import change
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import Lease
-from tests.cluster import two_nodes, waits_for_marks
+from tests.support.cluster import two_nodes, waits_for_marks
 
 HOUR_MS, MINUTE_MS = 3_600_000, 60_000
 BOTH = pytest.mark.parametrize("name", ["orders", "orders.fifo"])

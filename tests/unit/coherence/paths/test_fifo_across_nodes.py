@@ -19,9 +19,9 @@ from cqs.service.send import MessageInput, send
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import Lease, Stored
 from cqs.store.memory import MemoryStore
-from tests.cluster import PLACE, two_nodes, waits_for_marks
-from tests.engine import Bench
-from tests.waiting import yield_until
+from tests.support.cluster import PLACE, two_nodes, waits_for_marks
+from tests.support.engine import Bench
+from tests.support.waiting import yield_until
 
 
 @pytest.fixture(autouse=True)

@@ -16,8 +16,8 @@ from cqs.service.send import MessageInput, send
 from cqs.service.visibility import change
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import LEASE_SOON_MS
-from tests.cluster import two_nodes, waits_for_marks
-from tests.engine import Bench, make_bench
+from tests.support.cluster import two_nodes, waits_for_marks
+from tests.support.engine import Bench, make_bench
 
 
 class Ruled:

@@ -18,9 +18,9 @@ from cqs.service import delete, receive, tags
 from cqs.sharding.server_list import ServerState
 from cqs.sharding.shard import shard_of
 from cqs.store.memory import MemoryStore
-from tests.cluster import PLACE, Town, two_datacenters, two_nodes
-from tests.engine import make_bench, no_pause, sleeping
-from tests.waiting import yield_until
+from tests.support.cluster import PLACE, Town, two_datacenters, two_nodes
+from tests.support.engine import make_bench, no_pause, sleeping
+from tests.support.waiting import yield_until
 
 SINGLE = {"cqs:delivery": "single"}
 POP = receive.ReceiveRequest(10, wait_ms=0, is_pop=True)

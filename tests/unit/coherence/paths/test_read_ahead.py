@@ -11,7 +11,7 @@ from cqs.coherence.paths.read_ahead import GAP, PAUSE_S, REACH
 from cqs.errors import StoreUnavailable
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import READ_AT_ONCE
-from tests.engine import make_bench
+from tests.support.engine import make_bench
 
 LARGE = "x" * CONTENT_BYTES_MAX
 

@@ -1,7 +1,7 @@
 """The nodes send a queue's messages to the same row, until together they have filled it."""
 
 from cqs import ids
-from tests.cluster import two_nodes
+from tests.support.cluster import two_nodes
 
 
 async def test_nodes_share_a_row_and_each_queue_leaves_it_when_they_have_filled_it():

@@ -13,7 +13,7 @@ from cqs.errors import CacheUnavailable, OutcomeUnknown, StoreUnavailable
 from cqs.service import revisibility
 from cqs.service.visibility import change
 from cqs.sharding.shard import shard_of
-from tests.cluster import two_nodes, waits_for_marks
+from tests.support.cluster import two_nodes, waits_for_marks
 
 HOUR_MS = 3_600_000
 BOTH = pytest.mark.parametrize("name", ["orders", "orders.fifo"])

@@ -17,10 +17,10 @@ from cqs.service import queues, revisibility
 from cqs.service.moves import tasks as move_tasks
 from cqs.service.moves.runner import LEASE_MS, NO_QUEUE, step
 from cqs.store.interface import Move, MoveStatus, MoveTask, TargetGone
-from tests.cluster import Town
-from tests.engine import ACCOUNT, Bench, no_pause, sleeping
+from tests.support.cluster import Town
+from tests.support.engine import ACCOUNT, Bench, no_pause, sleeping
+from tests.support.waiting import yield_until
 from tests.unit.service.moves.dead_letters import carry_out, running, with_dead_letters
-from tests.waiting import yield_until
 
 DEAD = QueueName(ACCOUNT, "dead")
 

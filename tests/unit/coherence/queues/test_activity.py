@@ -13,7 +13,7 @@ from cqs.queue import Redrive
 from cqs.service import queues
 from cqs.sharding.shard import shard_of
 from cqs.store.coordination import PERIOD_MS, Node
-from tests.cluster import two_datacenters, two_nodes
+from tests.support.cluster import two_datacenters, two_nodes
 
 
 @pytest.fixture

@@ -26,9 +26,9 @@ from cqs.service.receive import ReceiveRequest, receive
 from cqs.service.send import MessageInput, send_batch
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import Unreadable
-from tests.cluster import PLACE, Town, two_nodes, waits_for_marks
-from tests.engine import ACCOUNT, make_bench, sleeping
-from tests.waiting import yield_until
+from tests.support.cluster import PLACE, Town, two_nodes, waits_for_marks
+from tests.support.engine import ACCOUNT, make_bench, sleeping
+from tests.support.waiting import yield_until
 
 ORDERS = QueueName(ACCOUNT, "orders")
 

@@ -31,8 +31,8 @@ from cqs.service.engine import Tuning
 from cqs.service.receive import Delivery
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import Lease
-from tests.cluster import Town
-from tests.engine import Bench, before_scans, make_bench
+from tests.support.cluster import Town
+from tests.support.engine import Bench, before_scans, make_bench
 
 NOW_MS = 1_000_000
 

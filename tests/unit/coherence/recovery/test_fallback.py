@@ -20,10 +20,10 @@ from cqs.service.engine import Tuning
 from cqs.service.receive import ReceiveRequest, receive
 from cqs.sharding.shard import Shard, shard_of
 from cqs.store.interface import Lease
-from tests.cluster import two_nodes
-from tests.engine import Bench, make_bench
+from tests.support.cluster import two_nodes
+from tests.support.engine import Bench, make_bench
+from tests.support.waiting import yield_until
 from tests.unit.service.moves.dead_letters import one_pair
-from tests.waiting import yield_until
 
 
 async def test_messages_are_received_while_the_cache_is_cut_off() -> None:

@@ -9,7 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from cqs.sharding.shard import shard_of
-from tests.cluster import PLACE, two_nodes
+from tests.support.cluster import PLACE, two_nodes
 
 BODIES = ["one", "three", "two"]
 

@@ -9,9 +9,9 @@ from cqs.cache.interface import Residency
 from cqs.coherence.recovery.fallback import CACHE_POLL_S
 from cqs.errors import CacheUnavailable, StoreUnavailable
 from cqs.sharding.shard import shard_of
-from tests.cluster import Town, two_nodes
-from tests.engine import PATIENCE_S, before_scans, make_bench
-from tests.waiting import yield_a_while, yield_until
+from tests.support.cluster import Town, two_nodes
+from tests.support.engine import PATIENCE_S, before_scans, make_bench
+from tests.support.waiting import yield_a_while, yield_until
 
 BODIES = ["one", "two", "three"]
 

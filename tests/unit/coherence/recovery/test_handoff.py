@@ -13,8 +13,8 @@ from cqs.queue import Queue
 from cqs.service.send import MessageInput, send
 from cqs.sharding.shard import shard_of
 from cqs.store.coordination import Announcement
-from tests.cluster import PLACE, Town, two_nodes, waits_for_marks
-from tests.engine import Bench
+from tests.support.cluster import PLACE, Town, two_nodes, waits_for_marks
+from tests.support.engine import Bench
 
 
 @pytest.fixture(autouse=True)

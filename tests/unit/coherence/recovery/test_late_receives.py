@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from cqs.sharding.shard import shard_of
-from tests.cluster import Town, two_nodes
-from tests.waiting import yield_until
+from tests.support.cluster import Town, two_nodes
+from tests.support.waiting import yield_until
 
 VISIBILITY_MS = 20_000
 

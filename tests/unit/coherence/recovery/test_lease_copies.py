@@ -9,8 +9,8 @@ import pytest
 
 from cqs.cache.interface import TakeRequest
 from cqs.sharding.shard import shard_of
-from tests.cluster import two_nodes
-from tests.engine import make_bench
+from tests.support.cluster import two_nodes
+from tests.support.engine import make_bench
 
 HOUR_MS = 3_600_000
 ONE = TakeRequest(count_max=1, visibility_ms=HOUR_MS, retention_ms=HOUR_MS)

@@ -16,7 +16,7 @@ from cqs.service import queues
 from cqs.service.delete import delete
 from cqs.service.visibility import change
 from cqs.sharding.shard import shard_of
-from tests.cluster import PLACE, two_nodes
+from tests.support.cluster import PLACE, two_nodes
 
 HOUR_MS = 3_600_000
 LOST_OR_KEPT = pytest.mark.parametrize("is_lost", [True, False], ids=["restarted", "unreachable"])

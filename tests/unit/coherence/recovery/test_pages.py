@@ -9,9 +9,9 @@ from cqs import ids
 from cqs.coherence.recovery import pages
 from cqs.message import Message
 from cqs.store.interface import Stored
-from tests.cluster import two_nodes
-from tests.engine import before_scans, make_bench
-from tests.waiting import yield_a_while, yield_until
+from tests.support.cluster import two_nodes
+from tests.support.engine import before_scans, make_bench
+from tests.support.waiting import yield_a_while, yield_until
 
 ROWS = range(20)
 

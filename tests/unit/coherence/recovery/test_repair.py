@@ -10,7 +10,7 @@ from cqs.cache.interface import Residency
 from cqs.coherence.recovery import repair
 from cqs.errors import CacheUnavailable
 from cqs.sharding.shard import shard_of
-from tests.engine import make_bench, sleeping
+from tests.support.engine import make_bench, sleeping
 
 
 async def test_a_full_cache_is_not_asked_over_and_over_to_take_what_has_to_be_read_from_the_store_each_time() -> None:

@@ -28,8 +28,8 @@ from cqs.sharding.shard import Shard, shard_of
 from cqs.store.coordination import PERIOD_MS, Node
 from cqs.store.interface import Stored
 from cqs.util.failures import Failures
-from tests.cluster import Town
-from tests.engine import Bench, no_pause, run_loop, sleeping
+from tests.support.cluster import Town
+from tests.support.engine import Bench, no_pause, run_loop, sleeping
 
 
 async def one_that_was_never_put() -> tuple[Town, Bench, Queue]:

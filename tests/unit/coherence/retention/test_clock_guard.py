@@ -10,7 +10,7 @@ from cqs.queue import Redrive
 from cqs.service import revisibility
 from cqs.store.sqlite.store import SqliteStore
 from cqs.testing.clock import ManualClock
-from tests.engine import make_bench
+from tests.support.engine import make_bench
 
 HOUR_MS = 3_600_000
 HOLD_MS, YEAR_MS = 6 * HOUR_MS, 8_760 * HOUR_MS

@@ -16,7 +16,7 @@ from cqs.service.receive import ReceiveRequest, receive
 from cqs.sharding.shard import shard_of
 from cqs.store import damage
 from cqs.store.interface import MoveStatus
-from tests.engine import make_bench
+from tests.support.engine import make_bench
 from tests.unit.service.moves.dead_letters import carry_out, newest
 
 

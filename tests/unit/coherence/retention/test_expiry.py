@@ -16,8 +16,8 @@ from cqs.queue import Queue
 from cqs.service import revisibility
 from cqs.sharding.shard import shard_of
 from cqs.testing.clock import ManualClock
-from tests.cluster import Town
-from tests.engine import BODY_BUDGET_BYTES, Bench, FailingCache, make_bench
+from tests.support.cluster import Town
+from tests.support.engine import BODY_BUDGET_BYTES, Bench, FailingCache, make_bench
 
 MINUTE_MS, HOUR_MS = 60_000, 3_600_000
 

@@ -22,8 +22,8 @@ from cqs.service import queues
 from cqs.service.receive import ReceiveRequest, receive
 from cqs.service.send import MessageInput, send, send_batch
 from cqs.sharding.shard import shard_of
-from tests.cluster import Town
-from tests.engine import BODY_BUDGET_BYTES, no_pause, sleeping
+from tests.support.cluster import Town
+from tests.support.engine import BODY_BUDGET_BYTES, no_pause, sleeping
 
 KEY = b"k" * 16
 

@@ -18,8 +18,8 @@ from cqs.service.delete import delete
 from cqs.service.visibility import change
 from cqs.sharding.shard import shard_of
 from cqs.store.coordination import DirtyMark
-from tests.cluster import PLACE, Town, two_nodes, waits_for_marks
-from tests.engine import Bench, sleeping
+from tests.support.cluster import PLACE, Town, two_nodes, waits_for_marks
+from tests.support.engine import Bench, sleeping
 
 SECOND_MS = 1_000
 

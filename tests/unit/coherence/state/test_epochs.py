@@ -14,8 +14,8 @@ from cqs.queue import Queue
 from cqs.service import delete, queues
 from cqs.service.receive import ReceiveRequest, receive
 from cqs.sharding.shard import Shard, shard_of
-from tests.cluster import two_nodes
-from tests.engine import Bench, make_bench
+from tests.support.cluster import two_nodes
+from tests.support.engine import Bench, make_bench
 
 SECOND_MS = 1_000
 

@@ -21,10 +21,10 @@ from cqs.service.receive import ReceiveRequest, receive
 from cqs.service.send import MessageInput, send
 from cqs.sharding.shard import shard_of
 from cqs.testing.clock import ManualClock
-from tests.cache_servers import MemoryConnector
-from tests.cluster import PLACE, configure
-from tests.engine import ACCOUNT, BODY_BUDGET_BYTES, Bench, FailingCache, make_bench
-from tests.waiting import yield_until
+from tests.support.cache_servers import MemoryConnector
+from tests.support.cluster import PLACE, configure
+from tests.support.engine import ACCOUNT, BODY_BUDGET_BYTES, Bench, FailingCache, make_bench
+from tests.support.waiting import yield_until
 
 KINDS = pytest.mark.parametrize("name", ["orders", "orders.fifo", "pool"])
 

@@ -24,8 +24,8 @@ from cqs.service.pools import tenants, zones
 from cqs.service.send import send_batch
 from cqs.sharding.shard import shard_of
 from cqs.store.dedup import SEQUENCE_MS_SHIFT
-from tests.engine import make_bench
-from tests.waiting import yield_until
+from tests.support.engine import make_bench
+from tests.support.waiting import yield_until
 
 WINDOW = 20
 BODIES = list(map(str, range(10 * WINDOW)))

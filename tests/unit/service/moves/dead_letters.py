@@ -12,9 +12,9 @@ from cqs.service.moves import tasks as move_tasks
 from cqs.service.moves.table import ACTIVE
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import MoveTask
-from tests.cluster import Town
-from tests.engine import Bench
-from tests.waiting import yield_until
+from tests.support.cluster import Town
+from tests.support.engine import Bench
+from tests.support.waiting import yield_until
 
 
 async def source_of(bench: Bench, name: str, dead: Queue) -> Queue:

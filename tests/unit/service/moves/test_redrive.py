@@ -11,10 +11,10 @@ from cqs.errors import CacheUnavailable, OutcomeUnknown, StoreUnavailable
 from cqs.service.moves import redrive
 from cqs.sharding.shard import shard_of
 from cqs.testing.clock import ManualClock
-from tests.cluster import Town
-from tests.engine import Bench, make_bench
+from tests.support.cluster import Town
+from tests.support.engine import Bench, make_bench
+from tests.support.waiting import yield_until
 from tests.unit.service.moves.dead_letters import one_pair
-from tests.waiting import yield_until
 
 GIVE_UP_S = 60
 

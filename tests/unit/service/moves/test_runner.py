@@ -20,9 +20,9 @@ from cqs.service.receive import ReceiveRequest, receive
 from cqs.service.send import MessageInput, send
 from cqs.sharding.shard import shard_of
 from cqs.store.interface import Move, MoveStatus
-from tests.engine import Bench, make_bench, no_pause, sleeping
+from tests.support.engine import Bench, make_bench, no_pause, sleeping
+from tests.support.waiting import yield_until
 from tests.unit.service.moves.dead_letters import bury, carry_out, is_active, newest, one_pair, running, source_of
-from tests.waiting import yield_until
 
 
 async def test_messages_go_back_to_their_sources() -> None:

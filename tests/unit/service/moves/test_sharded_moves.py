@@ -10,8 +10,8 @@ from cqs.service import revisibility
 from cqs.service.moves import tasks as move_tasks
 from cqs.service.moves.runner import LEASE_MS, step
 from cqs.store.interface import MoveStatus
-from tests.cluster import Town
-from tests.engine import make_bench, no_pause, sleeping
+from tests.support.cluster import Town
+from tests.support.engine import make_bench, no_pause, sleeping
 from tests.unit.service.moves.dead_letters import carry_out, newest
 from tests.unit.service.shards.test_shards import (
     HIGH_THROUGHPUT,

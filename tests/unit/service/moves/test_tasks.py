@@ -16,7 +16,7 @@ from cqs.service import queues
 from cqs.service.moves import tasks as move_tasks
 from cqs.service.moves.table import MoveTable
 from cqs.store.interface import MoveStatus, MoveTask
-from tests.engine import ACCOUNT, make_bench
+from tests.support.engine import ACCOUNT, make_bench
 from tests.unit.service.moves.dead_letters import carry_out, newest, one_pair, source_of, with_dead_letters
 
 NOWHERE = "arn:aws:sqs:us-east-1:000000000000:nowhere"

@@ -22,9 +22,9 @@ from cqs.service.shards.autoscaler import Autoscaler, report_load
 from cqs.service.shards.rules import read_sla
 from cqs.sharding import meter
 from cqs.store.coordination import Node
-from tests.cluster import Town
-from tests.engine import make_bench
-from tests.waiting import yield_until
+from tests.support.cluster import Town
+from tests.support.engine import make_bench
+from tests.support.waiting import yield_until
 
 ELASTIC = {"cqs:shards": "1-4", "cqs:shard-rate": "1"}
 PERIOD_MS = 5_000

@@ -21,9 +21,9 @@ from cqs.service.send import MessageInput, Sent, send_batch
 from cqs.service.shards import drain as shard_drain
 from cqs.sharding.routing import hash_to_shard
 from cqs.sharding.shard import shard_of
-from tests.cluster import two_datacenters
-from tests.engine import make_bench
-from tests.waiting import yield_until
+from tests.support.cluster import two_datacenters
+from tests.support.engine import make_bench
+from tests.support.waiting import yield_until
 
 HIGH_THROUGHPUT = {"dedup_scope": DedupScope.GROUP, "throughput_limit": ThroughputLimit.GROUP}
 

@@ -1,4 +1,4 @@
-"""Creates topics, subscribes and publishes through a bench of `tests.engine`."""
+"""Creates topics, subscribes and publishes through a bench of `tests.support.engine`."""
 
 import json
 
@@ -7,7 +7,7 @@ from cqs.service.topics import publish as publishing
 from cqs.service.topics import subscriptions, topics
 from cqs.service.topics.recovery import Recovery
 from cqs.topic import Notification, TopicName
-from tests.engine import ACCOUNT
+from tests.support.engine import ACCOUNT
 
 BASE_URL = "http://127.0.0.1:9324"
 

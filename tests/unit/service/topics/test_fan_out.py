@@ -22,8 +22,8 @@ from cqs.service.topics import fan_out, signing, topics
 from cqs.store.sqlite.store import SqliteStore
 from cqs.testing.clock import ManualClock
 from cqs.topic import CopyOutcome, Notification
-from tests.engine import make_bench
-from tests.patching import replace_in
+from tests.support.engine import make_bench
+from tests.support.patching import replace_in
 from tests.unit.service.topics.publishing import create_topic, listen, publish, recover, subscribe, take_bodies
 
 KINDS = {

@@ -13,9 +13,9 @@ from cqs.service.topics import topics
 from cqs.store.sqlite.store import SqliteStore
 from cqs.testing.clock import ManualClock
 from cqs.topic import Notification
-from tests.engine import Failing, make_bench
+from tests.support.engine import Failing, make_bench
+from tests.support.waiting import yield_until
 from tests.unit.service.topics.publishing import create_topic, listen, publish, subscribe, take_bodies
-from tests.waiting import yield_until
 
 BY_GROUP = {"dedup_scope": DedupScope.GROUP, "throughput_limit": ThroughputLimit.GROUP}
 

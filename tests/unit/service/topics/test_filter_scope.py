@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from cqs.message import Attribute
 from cqs.service.topics import subscriptions, topics
 from cqs.topic import Notification
-from tests.engine import make_bench
+from tests.support.engine import make_bench
 from tests.unit.service.topics.publishing import create_topic, publish, subscribe, take_bodies
 
 BODY, TEA, NESTED = {"FilterPolicyScope": "MessageBody"}, {"FilterPolicy": '{"kind": ["tea"]}'}, '{"a": {"b": [1]}}'

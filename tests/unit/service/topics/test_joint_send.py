@@ -8,7 +8,7 @@ from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.service import queues
 from cqs.service.engine import Tuning
 from cqs.topic import CopyOutcome
-from tests.engine import make_bench, spy_on_commits
+from tests.support.engine import make_bench, spy_on_commits
 from tests.unit.service.topics.publishing import create_topic, listen, publish, subscribe, take_bodies
 
 

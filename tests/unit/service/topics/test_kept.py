@@ -13,7 +13,7 @@ from cqs.service.topics import kept, subscriptions, topics
 from cqs.store.sqlite.store import SqliteStore
 from cqs.testing.clock import ManualClock
 from cqs.topic import KEPT_ACCOUNT, Notification
-from tests.engine import make_bench
+from tests.support.engine import make_bench
 from tests.unit.service.topics.publishing import create_topic, publish, recover, subscribe, take_bodies
 
 

@@ -10,8 +10,8 @@ from cqs.identity import Mode
 from cqs.service import queues
 from cqs.service.topics import subscriptions, topics
 from cqs.topic import CopyOutcome
-from tests.cluster import two_nodes
-from tests.engine import make_bench
+from tests.support.cluster import two_nodes
+from tests.support.engine import make_bench
 from tests.unit.service.topics.publishing import create_topic, listen, publish, subscribe, take_bodies
 
 

@@ -10,9 +10,9 @@ from cqs.invocation import Invocation
 from cqs.service.engine import Tuning
 from cqs.service.topics import kept
 from cqs.topic import CopyOutcome
-from tests import subscribers
-from tests.cluster import two_nodes
-from tests.engine import make_bench
+from tests.support import subscribers
+from tests.support.cluster import two_nodes
+from tests.support.engine import make_bench
 from tests.unit.service.topics.publishing import create_topic, listen, publish, subscribe, take_bodies
 
 FIRST, SECOND, THIRD = (Invocation(bytes(range(16)), attempt) for attempt in (1, 2, 3))

@@ -15,7 +15,7 @@ from cqs.service.topics.secrets import GRACE_S, SecretsCheck
 from cqs.service.webhooks import passwords, sender
 from cqs.store.identity import MemoryIdentities
 from cqs.topic import CopyOutcome
-from tests.engine import ACCOUNT, make_bench
+from tests.support.engine import ACCOUNT, make_bench
 from tests.unit.service.topics.publishing import create_topic, publish
 from tests.unit.service.webhooks.posting import TUNING, Calls, find_backlog
 from tests.unit.service.webhooks.test_sender import list_outcomes, pass_seconds

@@ -1,4 +1,4 @@
-"""Webhooks on a bench of `tests.engine`, whose calls go to a function in place of the network."""
+"""Webhooks on a bench of `tests.support.engine`, whose calls go to a function in place of the network."""
 
 import asyncio
 import json
@@ -10,7 +10,7 @@ from cqs.service.topics import subscriptions, topics
 from cqs.service.webhooks import backlog, confirmation
 from cqs.service.webhooks.sender import Sender, SenderContext
 from cqs.util.allowed_hosts import AllowedHosts
-from tests.engine import ACCOUNT
+from tests.support.engine import ACCOUNT
 from tests.unit.service.topics.publishing import arn_of
 
 TUNING = Tuning(webhook_hosts=AllowedHosts(["*.test"]))

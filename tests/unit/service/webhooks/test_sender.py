@@ -21,11 +21,11 @@ from cqs.store.coordination import MemoryCoordination, Node
 from cqs.topic import CopyOutcome
 from cqs.util.aio import cancel_all
 from cqs.util.failures import Failures
-from tests.cluster import Town
-from tests.engine import make_bench
+from tests.support.cluster import Town
+from tests.support.engine import make_bench
+from tests.support.waiting import yield_until
 from tests.unit.service.topics.publishing import create_topic, publish, recover, take_bodies
 from tests.unit.service.webhooks.posting import TUNING, Calls, add_webhook, find_backlog, settle
-from tests.waiting import yield_until
 
 
 @pytest.fixture

@@ -8,8 +8,8 @@ from cqs.store.cassandra.driver.connect import PLAIN, REPLICAS
 from cqs.store.cassandra.driver.scheduler import UNIT_BYTES, Line
 from cqs.testing.clock import ManualClock
 from tests.contract.store.home import Maker
+from tests.support.waiting import yield_a_while, yield_until
 from tests.unit.store.cassandra.scheduling import MB, SlowNode, measure_room, measure_share
-from tests.waiting import yield_a_while, yield_until
 
 QUERY_WEIGHT = QUERY_BYTES_MAX // UNIT_BYTES
 QUERIES = measure_share(Line.READS, WINDOW_MAX, QUERY_WEIGHT)

@@ -19,8 +19,8 @@ from cqs.store.cassandra.write_batcher import (
     WAIT_S_MAX,
     WriteBatcher,
 )
+from tests.support.waiting import yield_a_while, yield_until
 from tests.unit.store.cassandra.scheduling import MB, SlowNode, fall_behind, measure_room, measure_share
-from tests.waiting import yield_a_while, yield_until
 
 
 class Writer:

@@ -14,8 +14,8 @@ from cqs.store.cassandra.statements import Decision
 from cqs.store.cassandra.write_batcher import WAIT_S_MAX
 from cqs.testing.clock import ManualClock
 from tests.contract.store.home import Maker
+from tests.support.waiting import yield_a_while
 from tests.unit.store.cassandra.scheduling import fall_behind
-from tests.waiting import yield_a_while
 
 
 class Claims:

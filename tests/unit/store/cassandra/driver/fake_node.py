@@ -6,7 +6,7 @@ from __future__ import annotations
 import asyncio
 import struct
 
-from tests.tls import Certificate
+from tests.support.tls import Certificate
 
 _HEAD = struct.Struct("!BBhBi")
 _OPTIONS, _STARTUP, _QUERY = 0x05, 0x01, 0x07

@@ -10,7 +10,7 @@ import pytest
 from cqs.errors import StoreUnavailable
 from cqs.store.cassandra.driver.breaker import Breaker
 from cqs.util import failures, loops
-from tests.waiting import yield_until
+from tests.support.waiting import yield_until
 
 SILENT_S = 1.5
 

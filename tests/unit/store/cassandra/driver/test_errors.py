@@ -23,7 +23,7 @@ from cqs.store.cassandra import Options
 from cqs.store.cassandra.checks import check_cassandra
 from cqs.store.cassandra.driver.errors import TooMuchToRead, reason_of_node, translate_error, was_never_sent
 from cqs.store.cassandra.statements import Kind
-from tests.tls import certificate
+from tests.support.tls import certificate
 from tests.unit.store.cassandra.driver.fake_node import FakeNode
 
 ALONE = {"127.0.0.1:1": ConnectionRefusedError(111, "refused")}

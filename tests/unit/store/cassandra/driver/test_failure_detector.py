@@ -17,7 +17,7 @@ from cqs.store.cassandra.driver import failure_detector
 from cqs.store.cassandra.driver.failure_detector import LOST_S, FailureDetector, GivenUp, SuspectsLast
 from cqs.store.cassandra.driver.reactor import build_connection_class
 from cqs.store.cassandra.statements import Write
-from tests.cassandra_driver import Nodes, session_of
+from tests.support.cassandra_driver import Nodes, session_of
 
 
 class Pool:

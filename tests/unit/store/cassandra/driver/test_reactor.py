@@ -14,7 +14,7 @@ from cassandra.connection import ConnectionException, ConnectionShutdown, Defaul
 from cassandra.protocol import QueryMessage
 
 from cqs.store.cassandra.driver.reactor import LoopConnection, build_connection_class
-from tests.tls import certificate
+from tests.support.tls import certificate
 from tests.unit.store.cassandra.driver.fake_node import FakeNode
 
 _WAIT_S = 60

@@ -10,7 +10,7 @@ from cassandra import InvalidRequest, Unauthorized
 from cqs.errors import StoreUnavailable
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.driver.refusals import KEPT_S, QUIET_S, Refusals, is_refusal
-from tests.cassandra_driver import Nodes, session_of
+from tests.support.cassandra_driver import Nodes, session_of
 
 REFUSED = InvalidRequest('Error from server: code=2200 [Invalid query] message="Guardrail maximum_timestamp violated"')
 TEXT = "it refuses DELETE on the table dirty_marks: Guardrail maximum_timestamp violated."

@@ -10,8 +10,8 @@ from cqs.store.cassandra.driver import scheduler as scheduler_module
 from cqs.store.cassandra.driver.congestion import WINDOW_FIRST, WINDOW_MAX, WINDOW_MIN
 from cqs.store.cassandra.driver.scheduler import BEHIND_S, PAUSE_S, Line, Scheduler
 from cqs.util.duty_cycle import MEMORY_S
+from tests.support.waiting import yield_a_while
 from tests.unit.store.cassandra.scheduling import FixedWindow, fall_behind, measure_room, measure_share
-from tests.waiting import yield_a_while
 
 SIZE = WINDOW_FIRST
 FAR_S = 600

@@ -15,8 +15,8 @@ from cqs.store.cassandra.coordination import PROBES, CassandraCoordination
 from cqs.store.cassandra.driver.session import RETRY_S_MIN
 from cqs.store.cassandra.statements import Write
 from cqs.testing.clock import ManualClock
-from tests.cassandra_driver import NO_ANSWER, REQUEST_S, Nodes, session_of
-from tests.waiting import yield_until
+from tests.support.cassandra_driver import NO_ANSWER, REQUEST_S, Nodes, session_of
+from tests.support.waiting import yield_until
 
 TOO_FEW_ANSWERS = WriteTimeout("", required_responses=2, received_responses=1, write_type=WriteType.SIMPLE)
 HUNG_UP = ConnectionShutdown("closed")

@@ -17,9 +17,9 @@ from cqs.store.cassandra.driver.hedging import HEDGE_S, MARGIN, SAMPLES
 from cqs.store.cassandra.driver.scheduler import Line
 from cqs.store.cassandra.statements import Write
 from cqs.util.failures import Failures, Run, Work, track
-from tests.cassandra_driver import Nodes, session_of
+from tests.support.cassandra_driver import Nodes, session_of
+from tests.support.waiting import yield_until
 from tests.unit.store.cassandra.scheduling import measure_room
-from tests.waiting import yield_until
 
 SLOW_S = (0.001, *[0.35] * WINDOW_SAMPLES)
 BEAT = [Write(cql.BEAT, ())]

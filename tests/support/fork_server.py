@@ -1,4 +1,4 @@
-"""The warm parent of tests/launcher.py: it imports CQS once, and forks a process for each `python -m cqs`.
+"""The warm parent of tests/support/launcher.py: it imports CQS once, and forks a process for each `python -m cqs`.
 
     pytest ── socket, streams ──► warm parent ── forks ──► go-between ── forks ──► command
        ▲                                                    (exits)                   │

@@ -7,7 +7,7 @@ from cqs.service.message_rules import MessageInput
 from cqs.service.topics import kept, subscriptions
 from cqs.service.webhooks import backlog, confirmation
 from cqs.util.allowed_hosts import AllowedHosts
-from tests.engine import ACCOUNT
+from tests.support.engine import ACCOUNT
 
 LOOPBACK = Tuning(webhook_hosts=AllowedHosts(["localhost"]))
 PASSWORD = "s3cret"

@@ -10,7 +10,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import NamedTuple
 from urllib.request import urlopen
 
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 HANG, HANG_UP = "hang", "hang up"
 HANG_S_MAX = 600

@@ -42,9 +42,9 @@ from cqs.sharding.shard import shard_of
 from cqs.store.coordination import MemoryCluster, MemoryCoordination, Node
 from cqs.store.scans import StoreScans
 from cqs.testing.clock import ManualClock
-from tests.cache_servers import CacheLink, MemoryConnector, WatchedCache
-from tests.engine import BODY_BUDGET_BYTES, Bench, FailingCache, FailingStore, make_bench, sleeping
-from tests.redis_server import RedisProcess, router_over, server_at, started
+from tests.support.cache_servers import CacheLink, MemoryConnector, WatchedCache
+from tests.support.engine import BODY_BUDGET_BYTES, Bench, FailingCache, FailingStore, make_bench, sleeping
+from tests.support.redis_server import RedisProcess, router_over, server_at, started
 
 SECOND_MS = 1_000
 LONG_MS = 10 * COVER_MS

@@ -3,7 +3,7 @@
 from contextlib import nullcontext
 
 from cqs.events import Found, Write
-from tests.engine import make_bench
+from tests.support.engine import make_bench
 
 EVENTS = {
     Write.ADD: {"sent"},

@@ -48,7 +48,7 @@ PACKAGES = {
 def needs(*programs: str) -> pytest.MarkDecorator:
     """Marks a test that needs these programs."""
     unknown = set(programs) - PACKAGES.keys()
-    assert not unknown, f"add {unknown} to tests/needs.py"
+    assert not unknown, f"add {unknown} to tests/support/needs.py"
     return pytest.mark.needs(*programs)
 
 

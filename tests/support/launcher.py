@@ -1,7 +1,7 @@
 """Starts the `cqs` processes of all tests. `launch` and `run` take the place of `subprocess.Popen` and `run`.
 
-Most of a start is spent on imports, so `python -m cqs` is forked from a warm parent (tests/fork_server.py). A fresh
-interpreter is started wherever the difference could show:
+Most of a start is spent on imports, so `python -m cqs` is forked from a warm parent (tests/support/fork_server.py). A
+fresh interpreter is started wherever the difference could show:
 
 - with `fresh=True`, for tests of the start itself, of what is imported, and of a process's memory or /proc/PID/cmdline;
 - for any other command line, such as a wrapper or another Python;
@@ -33,7 +33,7 @@ from deploy.cluster.api_node import ApiNode
 from deploy.cluster.ports import ends_with_parent
 from deploy.cluster.process import Process
 
-ROOT = Path(__file__).parents[1]
+ROOT = Path(__file__).parents[2]
 CQS = (sys.executable, "-m", "cqs")
 START_S_MAX = 100.0
 _PR_SET_CHILD_SUBREAPER = 36
@@ -191,7 +191,7 @@ def _start_parent(turn: int, limits: tuple[str, ...]) -> socket.socket:
     ours, theirs = socket.socketpair()
     with theirs:
         parent = subprocess.Popen(
-            [sys.executable, "-m", "tests.fork_server", str(theirs.fileno())],
+            [sys.executable, "-m", "tests.support.fork_server", str(theirs.fileno())],
             stdin=PIPE,
             stdout=PIPE,
             stderr=PIPE,

@@ -16,9 +16,9 @@ from http.client import HTTPConnection, HTTPSConnection
 from pathlib import Path
 
 from benchmarks.downloads import moto_python
-from tests.needs import absent
 from tests.sdk.toolchains import BUILD, _fetch_conda
-from tests.waiting import wait_until
+from tests.support.needs import absent
+from tests.support.waiting import wait_until
 
 _START_S_MAX = 120
 

@@ -43,7 +43,7 @@ from cqs.store.memory import MemoryStore
 from cqs.store.scans import StoreScans
 from cqs.testing.clock import ManualClock
 from cqs.testing.listener import RecordingListener
-from tests.cache_servers import WatchedCache
+from tests.support.cache_servers import WatchedCache
 
 ACCOUNT = "000000000000"
 PATIENCE_S = 90
