@@ -3,12 +3,9 @@ folder (docs/design/architecture.md).
 
 Besides the terms of docs/reference/glossary.md, the code uses these:
 
-    dirty         describes a message whose last change the cache did not confirm
-    epoch         a number that changes with each cache fill or move of a home, to reject late writes
     generation    the number of times that a queue has been purged
     incarnation   one run of a process
     pointer       the place of a zone or tenant in its pool's order of turns
-    take          the cache operation that chooses ready messages and hides them
     term          the time for which a pair's server is active, or a shard stays on one Redis server
     vesting       the time at which a message becomes ready
 """

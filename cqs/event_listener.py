@@ -1,8 +1,7 @@
 """The interface through which the service reports what happens to messages. Metrics, traces, the console's message
 histories and the event journal implement it. A listener never blocks and never raises.
 
-Most events name a message by its address, which is its time-ordered key in the store. A queue's generation is the
-number of times that it has been purged.
+Most events name a message by its address. A queue's generation is the number of times that it has been purged.
 """
 
 from __future__ import annotations

@@ -1,5 +1,5 @@
-"""Writes and verifies receipt handles. A handle names a message by its address (its key in the store), and one lease on
-it (one receive's hold). Handles are opaque to clients, and authenticated.
+"""Writes and verifies receipt handles. A handle names a message by its address, and one lease on it. Handles are opaque
+to clients, and authenticated.
 
     ┌─────────────┬───────────────┬────────────────────┬───────────────────┬──────────┐
     │ address 16  │ shard uid 6   │ receive number 7   │ received (ms) 6   │ MAC 10   │   45 bytes, base64

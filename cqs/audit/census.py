@@ -1,7 +1,7 @@
 """The format of a census: the journal's record of which messages the store holds of one shard of a queue.
 
-One record covers a range of addresses, the time-ordered ids of messages, and is true without any other record. It
-groups its messages by the minute in their addresses. A larger backlog takes several records, which may share a minute:
+One record covers a range of addresses and is true without any other record. It groups its messages by the minute in
+their addresses. A larger backlog takes several records, which may share a minute:
 
     record    ├─────────────── start … end ───────────────┤├────────── start … end ──────────┤
     minutes     09:00 ▪▪▪     09:07 ▪▪     09:08 ▪▪▪▪▪▪▪▪▪▪  09:08 ▪▪▪▪     09:30 ▪

@@ -1,9 +1,8 @@
 """Faults that servers record in their journals, such as the loss of a Redis server. The audit uses them to decide
 whether a repeated delivery was allowed.
 
-The rules are those of docs/design/guarantees.md. A lease is a receive's hold on a message, which keeps it hidden. A
-message whose lease is lost waits for the next receive, which may come long after the fault. So a fault bounds the time
-of the lease, and the delivery only has to follow its start:
+The rules are those of docs/design/guarantees.md. A message whose lease is lost waits for the next receive, which may
+come long after the fault. So a fault bounds the time of the lease, and the delivery only has to follow its start:
 
                                from_ms           until_ms
     the lost lease    ├─ WRITE_MS ─┼─────────────────┤

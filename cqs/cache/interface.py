@@ -1,9 +1,9 @@
 """The contract of the cache, which tracks the ready, delayed and in-flight messages of each shard (part of a queue).
 
-A message is named by its address, a time-ordered id. A take chooses ready messages for a receive, and hides each under
-a lease until its visibility timeout ends. A fill loads a shard from the store, and is identified by a random epoch. A
-shard is partial if the cache holds only its first messages, the window. The rest is its overflow, from which a top-up
-loads more. In a pool, a zone is a message group, and its tenant is the group id up to the first `/`.
+A take chooses ready messages for a receive, and hides each under a lease until its visibility timeout ends. A fill
+loads a shard from the store, and is identified by a random epoch. A shard is partial if the cache holds only its first
+messages, the window. The rest is its overflow, from which a top-up loads more. In a pool, a zone is a message group,
+and its tenant is the group id up to the first `/`.
 
 `cqs.cache.memory.cache` is the readable specification and the embedded backend; the Redis scripts are tested against
 it. Every backend passes the suite in `tests/contract/cache`.

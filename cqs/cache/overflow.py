@@ -1,7 +1,7 @@
 """Describes the messages that do not fit into the cache when a shard, one part of a queue, has a long backlog.
 
 The cache holds only the shard's first messages, its window. The others, the overflow, are only in the store. Positions
-are addresses, the time-ordered ids of messages.
+are addresses.
 
     addresses ─►   ████████░██░░█████████████│················································
                    window    ▲ deferred      start                                 new sends ▲

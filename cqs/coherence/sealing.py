@@ -5,8 +5,8 @@
     stores, Redis           Message(SEALED_BODY, one attribute with the ciphertext of these four, …)
 
 So the code above knows only plain messages, and the code below keeps a sealed (encrypted) message like any other. A
-ciphertext is bound to the message's place: the storage id of its shard, and its address (id) there. So a moved message
-is decrypted, and sealed again for its new place.
+ciphertext is bound to the message's place: the storage id of its shard, and its address there. So a moved message is
+decrypted, and sealed again for its new place.
 
 A message that does not decrypt, or names a key that was never stored, is damaged (`cqs.coherence.retention.damaged`). A
 message whose key this server can't unwrap is not damaged: its read fails. A key is stored before its first use, but

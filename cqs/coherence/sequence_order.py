@@ -1,6 +1,6 @@
 """Puts a FIFO shard's stored messages into delivery order while they are being read.
 
-The store returns messages by address, their time-ordered id, but they must be delivered by sequence number.
+The store returns messages by address, but they must be delivered by sequence number.
 
 A message gets its address first and its sequence later, and both begin with a time. So once a scan has reached the
 addresses of time t, it has seen every message whose sequence is from before t.

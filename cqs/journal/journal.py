@@ -3,9 +3,9 @@
 `Journal` is an event listener that only puts events into the spool. The recorder writes them to files. It is a process
 of its own, because a thread would take the GIL from the event loop.
 
-Sampling selects messages by a hash of their address (their id in the store): of each message either every event is
-written, or none. Events of a whole queue are always written. The event of a publish is sampled by the address of the
-copy that it made, or by its own id if it made none.
+Sampling selects messages by a hash of their address: of each message either every event is written, or none. Events of
+a whole queue are always written. The event of a publish is sampled by the address of the copy that it made, or by its
+own id if it made none.
 """
 
 from __future__ import annotations

@@ -2,8 +2,8 @@
 receive that has already deleted its messages) does nothing.
 
 On a standard queue any receipt handle of the message deletes it, even an old one (as on SQS). On a FIFO queue only the
-handle of the current lease may, which is the latest receive's hold on the message. The lease is first fenced, that is,
-extended, so that it can't expire and the message go to another consumer while the delete is on its way to the store:
+handle of the current lease may. The lease is first fenced, that is, extended, so that it can't expire and the message
+go to another consumer while the delete is on its way to the store:
 
     consumer A                     clock                     consumer B            without the fence
     ──────────                     ─────                     ──────────

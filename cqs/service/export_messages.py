@@ -1,5 +1,5 @@
 """Implements ExportMessages, which lists all stored messages of some shards, one shard after the other. Messages come
-in the order of their addresses, which are their time-ordered ids in the store.
+in the order of their addresses.
 
 A message keeps its address whatever happens to it, so one that stays in its queue is listed exactly once. The cache
 decides nothing, and may be empty or unreachable; where it has a message, it only knows its state better.

@@ -1,6 +1,6 @@
 """Implements ContinueImport, which lets an interrupted import resume without duplicates. It stores a batch of messages
 and advances the import's checkpoint, as if in one step. A checkpoint is a text in which the client notes how far it has
-got, and an address is a message's id in the store.
+got.
 
 The store has one record for each unfinished import and queue. It changes only by conditional writes:
 

@@ -4,8 +4,8 @@
 
 A page ends after `count_max` matches, `scan_max` messages scanned, or PAGE_BYTES_MAX of their bodies, matching or not,
 whichever comes first, and says where the next page continues. Messages that come or go meanwhile may be seen or missed;
-none is seen twice, since a page continues above the last address, which is a message's time-ordered id. (Browsing, for
-people, continues after the last message wherever it stands now, and may show a message twice if it moved to the front.)
+none is seen twice, since a page continues above the last address. (Browsing, for people, continues after the last
+message wherever it stands now, and may show a message twice if it moved to the front.)
 """
 
 from __future__ import annotations

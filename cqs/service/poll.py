@@ -1,8 +1,5 @@
 """Performs one poll of a receive, which returns the messages that are ready and waits for none.
 
-A take is the atomic cache operation that chooses ready messages and hides them. A lease is the stored record of how
-long a message stays hidden.
-
     choose a shard ──► take ──► received too often? to the dead-letter queue ──► lease ──► receipt handles
 
 A pop is a receive that deletes the messages instead of leasing them (`cqs.coherence.paths.pop_path`), and moves none to

@@ -1,5 +1,5 @@
-"""Implements ChangeMessageVisibility, which moves the end of a lease: the time for which a receive hides a message. An
-acknowledged change is durable, so that a consumer's heartbeat survives a crash.
+"""Implements ChangeMessageVisibility, which moves the end of a lease. An acknowledged change is durable, so that a
+consumer's heartbeat survives a crash.
 
 On a standard queue any receipt handle of the message changes its present lease, even an old one (as on SQS). On a FIFO
 queue only the handle of the current lease may.

@@ -10,7 +10,7 @@ from cqs.errors import StoreUnavailable
 REMEMBERED_MAX = 10_000
 
 Place = tuple[int, int]
-"""Identifies a message by its queue's storage id and its own id, the address."""
+"""Identifies a message by its queue's storage id and its address."""
 
 
 class Damaged(StoreUnavailable):

@@ -1,8 +1,8 @@
 """Deduplicates and numbers the sends to FIFO queues, in memory, for a store that one node owns.
 
-A send first claims its deduplication id, which reserves the id for its message's address (the message's own id). The
-window is the time for which later sends with that deduplication id count as duplicates. Durable backends write claims
-together with their messages, and load them again at start. A deduplication id passes through these states:
+A send first claims its deduplication id, which reserves the id for its message's address. The window is the time for
+which later sends with that deduplication id count as duplicates. Durable backends write claims together with their
+messages, and load them again at start. A deduplication id passes through these states:
 
                       claim (the id is free)           append is durable
           unknown ─────────────────────────► pending ────────────────────► confirmed ──► unknown (the window ends)

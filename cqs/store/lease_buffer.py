@@ -1,6 +1,5 @@
-"""Buffers leases, the records of until when received messages are hidden, if nobody waits for their write. They are
-written together after LEASE_SOON_MS. If a consumer deletes its message within that time, the lease costs no write at
-all, since the delete removes it from the buffer."""
+"""Buffers leases if nobody waits for their write. They are written together after LEASE_SOON_MS. If a consumer deletes
+its message within that time, the lease costs no write at all, since the delete removes it from the buffer."""
 
 from __future__ import annotations
 

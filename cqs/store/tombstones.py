@@ -1,4 +1,4 @@
-"""Remembers the addresses (ids) of recently deleted messages, so that a late retry of a send can't store one again.
+"""Remembers the addresses of recently deleted messages, so that a late retry of a send can't store one again.
 
 A send whose outcome was unknown is retried under the same address, and the retry may arrive after the message was
 received and deleted. The row is gone by then, so only memory can tell. Two sets take turns: the young one fills up and

@@ -1,5 +1,5 @@
 """Lists all messages of a queue, or all published messages that a subscription has not delivered, and reports when the
-list may be incomplete. A message is identified by its address, which is its id in the store."""
+list may be incomplete. A message is identified by its address."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""Receives the messages of one queue, and calls one function with batches of them, as AWS Lambda does. A received
-message is held by a lease: it stays hidden until its visibility timeout ends.
+"""Receives the messages of one queue, and calls one function with batches of them, as AWS Lambda does.
 
     receive ──► filter ──► gather ──► invoke ──► succeeded: deleted
                   └──► deleted          ├──────► failed: left to return after the queue's visibility timeout

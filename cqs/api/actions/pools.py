@@ -1,8 +1,8 @@
 """Serves the actions that CQS adds for pools, the queues whose tenants take turns. Each passes on the errors of its
 function in `cqs.service`.
 
-A zone is a message group of a pool, and its tenant is the group id up to the first `/`. A lease is one receive's hold
-on a message. A key is a sender's name for a message, which keeps duplicates out of its zone.
+A zone is a message group of a pool, and its tenant is the group id up to the first `/`. A key is a sender's name for a
+message, which keeps duplicates out of its zone.
 """
 
 from __future__ import annotations

@@ -4,8 +4,8 @@ Every message is in `entries` and in exactly one of: the ready queue, or the due
 `visible_ms`). The methods are the few transitions between these, and each leaves the books consistent;
 `cqs.cache.memory.shard` builds the cache's operations from them.
 
-The due index holds addresses (message ids) by millisecond, and a heap of these milliseconds. The messages of one
-receive, and of all others in its millisecond, share one place in the heap.
+The due index holds addresses by millisecond, and a heap of these milliseconds. The messages of one receive, and of all
+others in its millisecond, share one place in the heap.
 
 An address is never removed when it becomes outdated. It is valid only while its message is hidden until exactly that
 time; invalid ones are skipped when they come first, and swept when they outnumber the valid ones.

@@ -30,7 +30,7 @@ class PoolLedger(Ledger):
         self.order = self.zones = PoolReadyQueue(self.entries, pool)
 
     def reserve_key(self, claim: KeyClaim, now_ms: int) -> int:
-        """Reserves the claimed key if it is free, or held by `claim.replaced`. Returns the address (id) of the message
+        """Reserves the claimed key if it is free, or held by `claim.replaced`. Returns the address of the message
         that holds the key afterwards, or 0."""
         key, zones = encode_key(claim.zone, claim.sequence), self.zones
         if claim.replaced and zones.keys.get(key) == claim.replaced:

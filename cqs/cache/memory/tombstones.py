@@ -1,4 +1,4 @@
-"""Remembers the addresses (ids) of recently removed messages, so that a late write to the cache can't bring them back.
+"""Remembers the addresses of recently removed messages, so that a late write to the cache can't bring them back.
 
 The whole cache has two generations, each a set per shard. A new generation starts every TOMBSTONE_MS, so a tombstone
 lives between one and two times that long; an old generation is freed all at once, idle shards included. Under a flood

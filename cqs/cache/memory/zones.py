@@ -1,7 +1,7 @@
 """Orders the messages of a pool, a queue whose tenants take turns. A zone is one message group of a tenant.
 
 There is one sorted set for each state. An item begins with its zone's encoded name (path), and ends with its message's
-id (address):
+address:
 
     ready                 zone's path │ priority │ vesting time │ address
     in flight, delayed    zone's path │ address

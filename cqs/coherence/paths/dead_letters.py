@@ -1,9 +1,8 @@
 """Turns messages into dead letters: those received too often, rejected by a worker, or expired.
 
 A dead letter keeps its id and its past receives: ReceiveMessage reports the total over all queues (SQS), while a
-queue's maximum counts only its own. It gets a new address (its key in the store), since an address is never reused.
-From a standard queue it keeps its sent time, so that retention keeps counting (SQS), unless the queue dead-letters what
-expires.
+queue's maximum counts only its own. It gets a new address, since an address is never reused. From a standard queue it
+keeps its sent time, so that retention keeps counting (SQS), unless the queue dead-letters what expires.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """Checks and changes the leases of received messages: in the cache, and by the store where the cache can't tell.
 
-A lease is one receive's hold on a message, until its visibility timeout ends. A ticket identifies a lease. A cache is
-suspect while it may have missed a change.
+A ticket identifies a lease. A cache is suspect while it may have missed a change.
 
 A lease is extended in the cache first, and shortened in the store first. A receive that checks the cache against the
 store would otherwise take a shortened lease for an extension that the cache has missed:

@@ -12,8 +12,8 @@ A key is reserved in the cache before the append, and a repeat is answered only 
     store.append(m) ══ durable
                                                                the store has m: answers with m's id
 
-Had A died before its append, B would take the key over once m's address, its time-ordered id, is ABANDONED_MS old. If
-the cache is lost between a reservation and its append, both messages may be stored.
+Had A died before its append, B would take the key over once m's address is ABANDONED_MS old. If the cache is lost
+between a reservation and its append, both messages may be stored.
 """
 
 from __future__ import annotations

@@ -1,7 +1,5 @@
 """Takes messages for a receive: from the cache while it can be trusted, otherwise from the store.
 
-To take a message is to choose and hide it. Its lease records until when it is hidden.
-
     take ──► check against the store, if the cache is suspect ──► bodies (cache, else store) ──► store the leases
       ▲                                                                                                │
       └───────────────── release: the client is gone, or the store failed; not counted ◄───────────────┘

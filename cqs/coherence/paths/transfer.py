@@ -5,8 +5,7 @@
 
 `store.move` is the deciding step. It writes to the target first and then deletes from the source; a message that is
 already gone (deleted, or moved before a crash) is not moved. When its outcome is unknown, the same move with the same
-new addresses (the messages' keys in the store) is retried until the outcome is known. What the cache does not confirm
-after that is repaired.
+new addresses is retried until the outcome is known. What the cache does not confirm after that is repaired.
 
 The target is looked up in the store first, at each attempt, and by `store.move` again before anything leaves the
 source. Each purge starts a new generation of a queue, and a message moved to an old generation would be lost:

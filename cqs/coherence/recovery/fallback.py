@@ -1,8 +1,8 @@
 """Serves receives from the store while the cache is absent, being filled, dirty or unreachable: the CQS paper's
 Return-From-Cassandra.
 
-A cache is dirty if it may have missed a change. The store spreads a shard over partitions called rows. A lease is the
-numbered record of one receive, which says until when the message is hidden.
+A cache is dirty if it may have missed a change. The store spreads a shard over partitions called rows. Each lease has
+its receive's number.
 
     page of free messages (`pages`) ──► recorded as hidden by this node ──► leases read: still free ──┐
                                                                                                        │

@@ -1,7 +1,7 @@
 """Lets a node that can't reach a cache server ask another node to repair the cache. This request is a handoff.
 
-It lists the addresses (ids) of the dirty messages, whose changes the cache did not confirm. The server's owner, the
-first serving node by name that reaches it, does the repair.
+It lists the addresses of the dirty messages, whose changes the cache did not confirm. The server's owner, the first
+serving node by name that reaches it, does the repair.
 
     node A, partitioned                      store                     node B, which owns the server
     ───────────────────                      ─────                     ─────────────────────────────

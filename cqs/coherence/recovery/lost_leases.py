@@ -1,8 +1,8 @@
 """Ends a FIFO receive whose leases the cache has lost, or which can't deliver all of its messages, so that no group
 stays locked and no message is overtaken.
 
-A lease is the receive's hold on a message, which also blocks the later messages of its group. An attempt id is the
-client's ReceiveRequestAttemptId: a receive that is repeated with it gets the same messages."""
+A lease also blocks the later messages of its group. An attempt id is the client's ReceiveRequestAttemptId: a receive
+that is repeated with it gets the same messages."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
 """Repairs the cache after an outage. A message is dirty if the cache did not confirm its last change. The repair looks
-up each dirty message's address (id) in the store, and makes the cache agree:
+up each dirty message's address in the store, and makes the cache agree:
 
     in the store      ──► put (if unknown there)          unreachable      ──► later
     not in the store  ──► remove (see `remove_gone`)      shard absent     ──► nothing: the next fill reads the store

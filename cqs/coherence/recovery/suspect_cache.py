@@ -1,6 +1,6 @@
 """Checks the messages that a receive took from the cache against the store, while the cache is suspect.
 
-A cache is suspect if it may have missed a delete, a purge or a lease (another receive's hold on a message)."""
+A cache is suspect if it may have missed a delete, a purge or a lease."""
 
 from __future__ import annotations
 

@@ -37,10 +37,10 @@ marks within LEASE_S, which is sooner than it can be declared dead; a mark that 
     wakes, deletes m: "covered"                                          m … trusts the cache: m is delivered
                                            without the read
 
-There is one mark per node, shard and outage. It covers the addresses (time-ordered message ids) of the next COVER_MS,
-and all old ones once it is widened, so an outage costs a write or two instead of one per message. It stays until
-nothing is dirty, and for LINGER_S after the cache has the leases that this node gave from the store
-(`fallback_leases`). A receive that lasts longer than that checks the store with or without a mark:
+There is one mark per node, shard and outage. It covers the addresses of the next COVER_MS, and all old ones once it is
+widened, so an outage costs a write or two instead of one per message. It stays until nothing is dirty, and for LINGER_S
+after the cache has the leases that this node gave from the store (`fallback_leases`). A receive that lasts longer than
+that checks the store with or without a mark:
 
     node A                                 cache                         node B
     ──────                                 ─────                         ──────

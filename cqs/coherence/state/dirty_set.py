@@ -1,5 +1,5 @@
 """Remembers which messages are dirty: the cache did not confirm their last change to this node, so it may be wrong
-about them. Messages are kept by shard and address (id).
+about them. Messages are kept by shard and address.
 
     store: appended ══ the client has its success ══► cache.put …  no response   ┐
     store: deleted  ══ the client has its success ══► cache.remove … no response ┴─► dirty ──► `repair`

@@ -1,5 +1,5 @@
 """The leases that this node gave directly from the store while the cache could not serve (`fallback`), and their way
-into the cache. A lease is one receive's hold on a message, and is identified by its receive number.
+into the cache. A lease is identified by its receive number.
 
 A receive from the store writes its lease before it knows that it may deliver. Whoever copies that lease keeps its
 number, and reads the store again afterwards. So one of the two sides ends the copy, whichever comes second:

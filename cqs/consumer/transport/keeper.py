@@ -1,6 +1,6 @@
-"""The keeper is a helper process for a worker that runs jobs in the worker's own process. A lease hides a running job
-from other workers, and must be extended regularly. The keeper does that while a C call holds the worker's interpreter
-lock. When the worker ends, the keeper kills the processes that its jobs have started.
+"""The keeper is a helper process for a worker that runs jobs in the worker's own process. A running job's lease must be
+extended regularly. The keeper does that while a C call holds the worker's interpreter lock. When the worker ends, the
+keeper kills the processes that its jobs have started.
 
     worker ── writes each lease ──► table in shared memory ◄── reads, 8 times per lease ── keeper ── extend ──► pool
            ── settings, the ids of its forks, and the end of the pipe ───────────────────►

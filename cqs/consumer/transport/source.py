@@ -1,5 +1,5 @@
-"""Makes a consumer's calls to one pool: it receives jobs, and extends or ends their leases. A lease hides a received
-job from other workers, and is identified by its receipt handle. Used only from the manager's thread.
+"""Makes a consumer's calls to one pool: it receives jobs, and extends or ends their leases. A job's lease is identified
+by its receipt handle. Used only from the manager's thread.
 
 Changes of leases go out in one call at a time, and a lease's newest change replaces one that is not yet sent. So an
 extension can't overtake the requeue that follows it. A call that fails is repeated until the server answers.

@@ -1,5 +1,5 @@
-"""The manager holds the leases of a consumer's jobs, and decides which job starts next. A lease hides a received job
-from other consumers. To give a job back is to return it to its pool without counting an attempt.
+"""The manager holds the leases of a consumer's jobs, and decides which job starts next. To give a job back is to return
+it to its pool without counting an attempt.
 
     accept ──► waiting ── take ──► running ── end ──► completed, requeued or dead-lettered
                   └── not started within WAIT_S ────► given back, which is no attempt

@@ -1,7 +1,6 @@
 """Implements CancelMessages, which deletes a pool's messages unless a worker has them in flight.
 
-The caller names a message by its address (its id in the store), by its zone (message group) and deduplication key, or
-by its job id.
+The caller names a message by its address, by its zone (message group) and deduplication key, or by its job id.
 """
 
 from __future__ import annotations

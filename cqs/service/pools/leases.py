@@ -1,7 +1,7 @@
 """Implements ChangeLeases, by which a pool's worker extends, completes, requeues or dead-letters its messages.
 
-A lease is one receive's hold on a message. Unlike SQS's actions, each change is fenced: it is refused once the message
-has been received again. A lease that has run out still counts while nobody else has one.
+Unlike SQS's actions, each change is fenced: it is refused once the message has been received again. A lease that has
+run out still counts while nobody else has one.
 
 A lease is extended before it is ended, so that no other worker gets the message while the store is written.
 """

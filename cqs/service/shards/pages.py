@@ -1,6 +1,5 @@
-"""Lists a queue's messages page by page across its shards, without receiving them. An address is a message's
-time-ordered id, and a layout is the list of a sharded queue's shards. Functions raise CacheUnavailable,
-StoreUnavailable.
+"""Lists a queue's messages page by page across its shards, without receiving them. A layout is the list of a sharded
+queue's shards. Functions raise CacheUnavailable, StoreUnavailable.
 
 peek     merges the shards by address, so its cursor is an address whatever the layout is or becomes
 browse   goes from shard to shard; with a layout, its cursor is the shard's own cursor, then the shard's number

@@ -1,4 +1,4 @@
-"""Converts a message's address, its time-ordered id, to Cassandra's key columns and write timestamps.
+"""Converts a message's address to Cassandra's key columns and write timestamps.
 
 `row` is one of the partitions over which a queue is spread. `at` orders the messages in it by time, and `incarnation`
 identifies the process that made the address.

@@ -1,4 +1,4 @@
-"""Reads messages with their bodies from Cassandra by address (their id), in queries of bounded size.
+"""Reads messages with their bodies from Cassandra by address, in queries of bounded size.
 
 A message's size is not known before it is read, so it is estimated from the last answers for its queue. The estimate
 begins at the largest size, rises at once and falls slowly. A query is sized when its turn comes, so if a queue's

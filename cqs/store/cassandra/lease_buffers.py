@@ -1,5 +1,4 @@
-"""Collects by queue the leases that no caller waits for, and writes them to Cassandra some milliseconds later. A lease
-records until when a received message is hidden."""
+"""Collects by queue the leases that no caller waits for, and writes them to Cassandra some milliseconds later."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""Stores and finds leases in Cassandra. A lease records that a message was received, until when it is hidden, and how
-often that has happened. Two tables hold them, `leases` and `receives`:
+"""Stores and finds leases in Cassandra. Two tables hold them, `leases` and `receives`:
 
     lease, unexpired ──► leases, by queue and minute of expiry ─────────────────────┐ read: the unexpired minutes
               │                     (ends by TTL)                                   ├──► the newest of a message

@@ -1,7 +1,7 @@
 """Low-water marks: where a row's messages begin, so that reads do not scan the tombstones before them.
 
 A row is one of the partitions over which a queue is spread. A mark is a value of `at`, the column that orders a row by
-the time in each message's address (its id).
+the time in each message's address.
 
     row  ░░░░░░░░ tombstones ░░░░░░░░│        · · ██ ██    ███ █ ███          ▓▓▓▓▓▓▓▓ trail
                                      mark         first living                now

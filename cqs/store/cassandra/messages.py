@@ -1,6 +1,5 @@
-"""Inserts, deletes and reads messages in Cassandra by address. An address is a message's time-ordered id, and names its
-row, one of the partitions over which a queue is spread. A confirmation records that a FIFO message was stored, and
-outlasts its deletion.
+"""Inserts, deletes and reads messages in Cassandra by address. A message's address names its row, one of the partitions
+over which a queue is spread. A confirmation records that a FIFO message was stored, and outlasts its deletion.
 
 A read by address is one seek. A message with a wrong checksum is left out and logged: it is never delivered, and its
 neighbours are not affected.

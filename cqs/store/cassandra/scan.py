@@ -1,8 +1,8 @@
 """Lists a queue's messages in Cassandra, oldest first and without contents: the first of one row, or all rows merged.
 
-A row is one of the partitions over which a queue is spread. An address is a message's time-ordered id, and `at` is its
-time as a column. A row's low-water mark is the `at` from which reads begin, to skip tombstones. Late arrivals, which
-may be stored below the mark, are listed separately.
+A row is one of the partitions over which a queue is spread. The column `at` is the time in a message's address. A row's
+low-water mark is the `at` from which reads begin, to skip tombstones. Late arrivals, which may be stored below the
+mark, are listed separately.
 
     100 rows ──20 a query──► where each begins ──► a page of the 8 that are furthest behind ──► what no row can precede
 

@@ -1,9 +1,8 @@
 """The Cassandra store, as the service sees it. It passes each call to the parts of this package.
 
 Operations that span several parts are here. A FIFO append confirms its claims, which reserve deduplication ids. A
-delete drops the messages' leases (records of receives), and advances the marks from which scans begin. A move checks
-the source, writes to the target, checks that the target was not purged meanwhile, and then deletes. A scan joins
-messages with leases.
+delete drops the messages' leases, and advances the marks from which scans begin. A move checks the source, writes to
+the target, checks that the target was not purged meanwhile, and then deletes. A scan joins messages with leases.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Survivor lists: the addresses of the few messages that wait among many tombstones at the beginning of a row.
 
-A row is one of a queue's partitions, and an address is a message's time-ordered id. The row's low-water mark is the
-time (`at`) from which scans read it. Late arrivals, which may be stored below the mark, are listed elsewhere.
+A row is one of a queue's partitions. The row's low-water mark is the time (`at`) from which scans read it. Late
+arrivals, which may be stored below the mark, are listed elsewhere.
 
     row  ░░░│█░░░░░░░░░░░░░░█░░░░░░░░░█░░░░░░░░░░░░│░░██ ███ █ ███
             mark    looked up by address           end_at    read as a range

@@ -1,7 +1,7 @@
 """Reads from the SQLite file, in a thread of its own. Reads that arrive while one batch runs share the next.
 
-Callers name a message by its shard's storage id and its address, a time-ordered id. The address's upper part, the key,
-is the column `id`, and the rest is `tail`.
+Callers name a message by its shard's storage id and its address. The address's upper part, the key, is the column `id`,
+and the rest is `tail`.
 
 A row with a damaged page or checksum is left out and logged; its neighbours are then read one by one.
 """

@@ -1,7 +1,7 @@
 """Reads a queue's messages from SQLite in order, without their bodies.
 
-The index `messages_by_queue` sorts them by storage id (one shard of a queue) and by address (a message's time-ordered
-id). So a scan of one queue touches neither the table of messages nor the entries of other queues.
+The index `messages_by_queue` sorts them by storage id (one shard of a queue) and by address. So a scan of one queue
+touches neither the table of messages nor the entries of other queues.
 """
 
 from __future__ import annotations

@@ -1,5 +1,4 @@
-"""Defines SQLite's tables, and opens connections. A message's row is keyed by the upper part of its address, which is
-its time-ordered id.
+"""Defines SQLite's tables, and opens connections. A message's row is keyed by the upper part of its address.
 
     messages   id = key_of(address): 42 bits of ms, 20 of counter. One B-tree in order of time, so that a commit's
                bodies share their pages. An index by queue holds all that a scan needs (scans.py).

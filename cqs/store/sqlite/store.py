@@ -2,7 +2,7 @@
 file and run off the event loop.
 
 The loop keeps three things in memory: claims, which reserve the deduplication ids of FIFO sends, the recent sends, and
-leases (records of receives) that are not written yet.
+leases that are not written yet.
 """
 
 from __future__ import annotations

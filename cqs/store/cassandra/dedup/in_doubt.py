@@ -96,7 +96,7 @@ class InDoubtResolver:
 
     async def rule(self, queue: Queue, address: int, by: int) -> Ruling:
         """Decides whether a message is stored or fenced off. Its claim must be old, or of this process. `by` identifies
-        the taker by the address (id) of its own message. Returns UNDECIDED while another taker may be at work. Raises
+        the taker by the address of its own message. Returns UNDECIDED while another taker may be at work. Raises
         StoreUnavailable, OutcomeUnknown: call it again."""
         for _ in range(ATTEMPTS_MAX - 1):
             with contextlib.suppress(OutcomeUnknown):

@@ -1,8 +1,8 @@
 """Builds the reads and conditional writes of the table `claims`, and plans one batch for several callers.
 
 A claim reserves a deduplication id for one FIFO message during the deduplication window, and has its sequence number.
-The columns `at` and `tail` hold that message's address, its id. A queue's claims share one partition, so one batch can
-take several:
+The columns `at` and `tail` hold that message's address. A queue's claims share one partition, so one batch can take
+several:
 
 UPDATE claims SET last_sequence = 1042 WHERE queue_uid = ? IF last_sequence < 1041      ┐ all
 INSERT INTO claims … dedup 'a', sequence 1041 … IF NOT EXISTS                           │ or

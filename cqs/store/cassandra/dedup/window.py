@@ -1,7 +1,7 @@
 """Deduplicates FIFO sends across all nodes, through Cassandra.
 
-A send first claims its deduplication id, which reserves the id for its message's address (the message's own id). The
-window is the time for which later sends with that deduplication id count as duplicates.
+A send first claims its deduplication id, which reserves the id for its message's address. The window is the time for
+which later sends with that deduplication id count as duplicates.
 
                     claim (conditional write)      append: message and confirmation, one mutation
          no row ─────────────────────────► pending ───────────────────────────────────► confirmed ──► the window ends
