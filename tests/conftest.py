@@ -32,8 +32,11 @@ from tests import parts, tiers
 from tests.support import cassandra_server, needs
 from tests.support.pipeline_failures import forbid_pipeline_failures, pipeline_failures  # noqa: F401
 
-# The suites that each backend inherits are no test modules, so their failures would not show the values.
-pytest.register_assert_rewrite("tests.contract")
+# Helpers and the suites that each backend inherits are no test modules, so their failures would not show the values.
+pytest.register_assert_rewrite(
+    *(f"tests.{folder}" for folder in ("compat", "contract", "integration", "protocol", "spark", "unit")),
+    "tests.support.shell",
+)
 
 _OURS = ("CQS_QUERY_PYTHON", "CQS_AWSCLI", "CQS_CELERY_PYTHON")
 """Paths of other interpreters for the tests; not settings of the server."""

@@ -17,7 +17,7 @@ from cqs.receipt import Receipt
 from tests.compat.server import HERE
 from tests.compat.spool_sample import record_spool
 from tests.unit.journal.bench import QUEUE
-from tests.unit.journal.test_recovery import DEAD_LETTERS, Server
+from tests.unit.journal.recovering import DEAD_LETTERS, Server
 
 INTENTS = HERE / "intents"
 

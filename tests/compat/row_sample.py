@@ -25,7 +25,7 @@ from cqs.store.cassandra.addresses import at_of_ms
 from cqs.store.cassandra.survivors import Survivors, save_survivors
 from tests.compat.server import HERE, Server
 from tests.spark.golden import Golden
-from tests.unit.store.cassandra.test_user_edits import OLD, Side, Table, create_again
+from tests.unit.store.cassandra.user_edits import OLD, Side, Table, create_again
 
 
 def _write_faults(directory: Path) -> list[str]:

@@ -17,7 +17,7 @@ from pathlib import Path
 from cqs.journal import spool
 from cqs.journal.recovery import recover
 from cqs.testing.clock import ManualClock
-from tests.unit.journal.test_recovery import NAME, leave_killed
+from tests.unit.journal.recovering import NAME, leave_killed
 
 
 def restore_killed(sample: Path, folder: Path) -> None:

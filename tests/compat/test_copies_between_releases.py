@@ -5,11 +5,11 @@ import sys
 import pytest
 
 from tests.compat.job_sample import EXPORTS
+from tests.compat.restoring import summarize
 from tests.compat.server import Server, export
-from tests.compat.test_stored_exports import summarize
 from tests.protocol.measured import measured
 from tests.support import launcher
-from tests.unit.commands.test_server_commands import Shell
+from tests.support.shell import Shell
 
 VERSION_4 = EXPORTS / "version-4.jsonl"
 

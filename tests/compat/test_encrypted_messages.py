@@ -3,10 +3,10 @@
 import pytest
 
 from tests.compat.encrypted_sample import MARK, MASTER_KEY, SAMPLES, check_marked, send, write_marked
+from tests.compat.other_code import run
 from tests.compat.postgres_sample import create_settings
 from tests.compat.sealed_sample import HOST, check_sealed, write_sealed
 from tests.compat.server import ROOT, Server, copy_sample, export, wait_until
-from tests.compat.test_raised_version import run
 from tests.support.needs import needs
 from tests.support.postgres_server import run_postgres
 from tests.support.receiver import Receiver

@@ -7,8 +7,8 @@ import pytest
 from tests.compat.job_sample import EXPORTS
 from tests.compat.server import Server, export
 from tests.protocol.measured import measured
+from tests.support.shell import Shell
 from tests.support.subscribers import LOOPBACK, MASKED, PASSWORD
-from tests.unit.commands.test_server_commands import Shell
 
 VERSION_3 = EXPORTS / "version-3.jsonl"
 

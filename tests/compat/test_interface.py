@@ -25,13 +25,9 @@ from prometheus_client import generate_latest
 
 from cqs.cli import cli
 from cqs.consumer.metrics import Metrics
-from tests.compat.server import ACCOUNT, HERE, ROOT, Server
+from tests.compat.interface_lists import read_list
+from tests.compat.server import ACCOUNT, ROOT, Server
 from tests.integration.process import serving
-
-
-def read_list(name: str) -> list[str]:
-    lines = (HERE / "interface" / f"{name}.txt").read_text().splitlines()
-    return [line for line in lines if not line.startswith("#")]
 
 
 def read_table(name: str) -> list[tuple[str, list[str]]]:

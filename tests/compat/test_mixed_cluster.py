@@ -6,14 +6,13 @@ Each test runs twice: `a` is the old node and `b` the new one, then the reverse.
 from __future__ import annotations
 
 import json
-import re
-import secrets
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import redis
 
 from tests.compat.job_sample import check_jobs, write_jobs
+from tests.compat.node_calls import create_queue, delete, is_listed, read_metric, receive_one, send
 from tests.compat.pool_sample import check_pool, write_pool
 from tests.compat.record import list_releases
 from tests.compat.server import ACCOUNT, Rejected, Server, create_keyspace, export, wait_until
@@ -47,39 +46,8 @@ def nodes(request, cluster):
     return cluster if request.param == "old-to-new" else cluster[::-1]
 
 
-def create_queue(a, b, suffix=""):
-    """Creates a queue through `a`, and returns its name once `b` lists it."""
-    name = f"q{secrets.token_hex(4)}{suffix}"
-    attributes = {"VisibilityTimeout": "600"} | ({"FifoQueue": "true"} if suffix else {})
-    a.call("CreateQueue", QueueName=name, Attributes=attributes)
-    wait_until(lambda: is_listed(b, name))
-    return name
-
-
-def is_listed(node, queue):
-    return bool(node.call("ListQueues", QueueNamePrefix=queue).get("QueueUrls"))
-
-
-def send(node, queue, body, **members):
-    fifo = {"MessageGroupId": "group", "MessageDeduplicationId": body.encode().hex()} if queue.endswith(".fifo") else {}
-    return node.call("SendMessage", queue, MessageBody=body, **fifo, **members)
-
-
-def receive_one(node, queue):
-    return wait_until(lambda: node.receive(queue, 1))[0]
-
-
-def delete(node, queue, message):
-    node.call("DeleteMessage", queue, ReceiptHandle=message["ReceiptHandle"])
-
-
 def is_empty(node, queue):
     return not node.peek(queue, "ready") and not node.peek(queue, "in_flight")
-
-
-def read_metric(node, name):
-    """Returns the sum of the metric's series."""
-    return sum(map(float, re.findall(rf"^{name}(?:{{.*}})? (\S+)$", node.request("GET", "/metrics").text, re.M)))
 
 
 @both_kinds

@@ -2,9 +2,9 @@
 
 import pytest
 
+from tests.compat.node_calls import create_queue, delete, read_metric, receive_one, send
 from tests.compat.server import Rejected, Server, create_keyspace, export, wait_until
-from tests.compat.test_mixed_cluster import create_queue, delete, read_metric, receive_one, send
-from tests.contract.redis.test_eviction import flood
+from tests.contract.redis.misconfigured import flood
 from tests.contract.redis.world import admin_of
 from tests.support.needs import needs
 from tests.support.redis_server import RedisProcess

@@ -3,18 +3,17 @@
 The next version is today's code with one more row in `cqs.features`."""
 
 import asyncio
-import os
 import shutil
-import sys
 from functools import partial
 
 import pytest
 
 from cqs.features import LAST_FORMAT
+from tests.compat.other_code import run
 from tests.compat.postgres_sample import create_settings, dump
 from tests.compat.server import ROOT, Rejected, Server, create_keyspace, export, wait_until
 from tests.contract.cassandra.home import ask
-from tests.support import cassandra_server, launcher
+from tests.support import cassandra_server
 from tests.support.needs import needs
 from tests.support.postgres_server import run_postgres
 from tests.support.redis_server import RedisProcess
@@ -51,15 +50,6 @@ def following(tmp_path_factory):
     table = source / "cqs/features.py"
     table.write_text(table.read_text().replace("\nFEATURES = ", f"{ROW}\nFEATURES = "))
     return source
-
-
-def run(source, directory, settings, *arguments):
-    """Runs Python with that code; returns its errors if it fails, otherwise ""."""
-    given = {f"CQS_{name.upper()}": str(value) for name, value in settings.items()}
-    given |= {"CQS_DATA_DIR": str(directory / "data"), "CQS_PORT": "0", "PYTHONPATH": str(source)}
-    command = [sys.executable, *arguments]
-    done = launcher.run(command, cwd=source, env=os.environ | given, capture_output=True, text=True, timeout=60)
-    return done.stderr if done.returncode else ""
 
 
 def send(server):

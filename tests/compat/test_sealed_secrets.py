@@ -13,10 +13,10 @@ from click.testing import CliRunner
 from cqs.auth.encryption import Cipher, parse_master_key
 from cqs.cli import cli
 from tests.compat import record
+from tests.compat.other_code import run
 from tests.compat.postgres_sample import create_settings, dump
 from tests.compat.sealed_sample import HOST, LOGIN, PASSWORD, check_sealed, find_certificate, subscribe, write_sealed
 from tests.compat.server import ROOT, Server, copy_sample, create_keyspace, export, wait_until
-from tests.compat.test_raised_version import run
 from tests.compat.topic_sample import TOPICS, create_topic, publish
 from tests.compat.webhook_sample import PORT
 from tests.contract.cassandra.home import ask

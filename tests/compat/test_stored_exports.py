@@ -8,21 +8,8 @@ import pytest
 
 from cqs.transfer.export_format import decode_lines
 from tests.compat.job_sample import EXPORTS, check_jobs
+from tests.compat.restoring import summarize
 from tests.compat.server import Server
-
-
-def summarize(export):
-    """Returns the lines with only what an import keeps, in any order."""
-    lines = list(map(json.loads, export.splitlines()))
-    for line in lines:
-        line.pop("Digest", None)  # of the messages' ids
-        line.pop("Checksum", None)
-        line.get("Subscriptions", []).sort(key=lambda one: one["Endpoint"])
-        if message := line.get("Message"):
-            kept = [message["Attributes"].get(name) for name in ("MessageGroupId", "ApproximateReceiveCount")]
-            due_ms = message["VisibleAt"] if message["State"] == "delayed" else 0
-            line["Message"] = [message["Body"], message.get("MessageAttributes"), due_ms, *kept]
-    return sorted(json.dumps(line, sort_keys=True) for line in lines)
 
 
 @pytest.mark.slow

@@ -10,7 +10,7 @@ from cqs.testing.clock import ManualClock
 from tests.compat.intent_sample import INTENTS
 from tests.compat.spool_sample import restore_killed
 from tests.unit.journal.bench import JournalBench
-from tests.unit.journal.test_recovery import check_whole, folder, read  # noqa: F401
+from tests.unit.journal.recovering import check_whole, folder, read  # noqa: F401
 
 # ruff: noqa: F811
 OPEN = [

@@ -10,6 +10,7 @@ import sys
 import pytest
 
 from cqs.auth.policy.identity import compose
+from tests.compat.other_code import run
 from tests.compat.postgres_sample import create_settings
 from tests.compat.server import (
     HERE,
@@ -22,7 +23,6 @@ from tests.compat.server import (
     record_sample,
     wait_until,
 )
-from tests.compat.test_raised_version import run
 from tests.support.needs import needs
 from tests.support.postgres_server import run_postgres
 from tests.support.redis_server import RedisProcess

@@ -12,9 +12,10 @@ from tests.compat import record
 from tests.compat.kept_sample import check_kept
 from tests.compat.pool_sample import check_pool
 from tests.compat.postgres_sample import RECEIVER, SCHEMAS, check_others, create_settings, dump
+from tests.compat.restoring import restore
 from tests.compat.server import Server, copy_sample
 from tests.compat.shard_sample import check_shards
-from tests.compat.test_stored_data import Opened, StoredSample
+from tests.compat.stored_suite import Opened, StoredSample
 from tests.compat.topic_sample import check_topics
 from tests.compat.webhook_sample import RETRY_S, check_webhooks
 from tests.support.needs import needs
@@ -29,14 +30,6 @@ NAMES = ["schema-1", "a26f77d3", "e94bc4af", "824d1d6e", "714d6e9b"]
 def postgres():
     with run_postgres() as host:
         yield host
-
-
-def restore(host, name):
-    """Returns the settings of a server on it."""
-    settings = create_settings(host)
-    with psycopg.connect(settings["postgres"]) as connection:
-        connection.execute((SCHEMAS / name / "dump.sql").read_bytes())
-    return settings
 
 
 class TestSchema(StoredSample):

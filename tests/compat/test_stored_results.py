@@ -7,7 +7,7 @@ from contextlib import closing
 import pytest
 
 from tests.compat.result_sample import RESULTS, build_app, read_results
-from tests.compat.test_stored_data import restrict
+from tests.compat.stored_suite import restrict
 
 
 @pytest.mark.parametrize("release", ["a26f77d3", "e94bc4af", "824d1d6e", "714d6e9b"])

@@ -9,9 +9,9 @@ from cqs.audit.runs import Run, decode_runs
 from cqs.journal.files import find_files
 from tests.compat import record
 from tests.compat.postgres_sample import SCHEMAS
+from tests.compat.restoring import restore
 from tests.compat.server import KEY, Server, copy_sample
-from tests.compat.test_stored_data import copy_release
-from tests.compat.test_stored_postgres import restore
+from tests.compat.stored_suite import copy_release
 from tests.support.needs import needs
 from tests.support.postgres_server import run_postgres
 from tests.unit.journal.bench import lines_of

@@ -10,7 +10,7 @@ import pytest
 from cqs.journal.recovery import recover
 from cqs.testing.clock import ManualClock
 from tests.compat.spool_sample import restore_killed
-from tests.unit.journal.test_recovery import check_recovered, folder, read  # noqa: F401
+from tests.unit.journal.recovering import check_recovered, folder, read  # noqa: F401
 
 # ruff: noqa: F811
 pytestmark = pytest.mark.parametrize(

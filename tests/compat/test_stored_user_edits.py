@@ -5,7 +5,7 @@ import json
 import pytest
 
 from tests.compat.server import HERE
-from tests.unit.store.cassandra.test_user_edits import NEW, Side, Table
+from tests.unit.store.cassandra.user_edits import NEW, Side, Table
 
 
 @pytest.mark.parametrize("name", ["parted", "4d96ef32", "25d5db66"])

@@ -16,7 +16,7 @@ from tests.compat.server import HERE, Rejected, Server, create_keyspace, export,
 from tests.support.needs import needs
 from tests.support.processes import children_of
 from tests.support.redis_server import RedisProcess
-from tests.unit.store.cassandra.test_user_edits import Table
+from tests.unit.store.cassandra.user_edits import Table
 
 RELEASE = "f086ad4"
 

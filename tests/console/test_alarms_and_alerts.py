@@ -21,8 +21,8 @@ from cqs.service.send import MessageInput, send_batch
 from tests.console.desk import Desk, make_desk
 from tests.protocol.measured import measured_bench
 from tests.support.needs import needs
-from tests.unit.deploy.test_alerts import Case, build_test, check_rules
-from tests.unit.deploy.test_monitoring import PROMETHEUS, SERIES, alerts, metrics_of
+from tests.unit.deploy.alert_cases import Case, build_test, check_rules
+from tests.unit.deploy.monitoring import PROMETHEUS, SERIES, alerts, metrics_of
 
 MINUTE_MS, HOUR_MS = 60_000, 3_600_000
 LASTING, RECENT = f"{lasting.LASTING_MINUTES}m", f"{lasting.RECENT_MINUTES}m"

@@ -11,7 +11,7 @@ from cqs.api.admission import Admission
 from cqs.runtime.console_mount import FormUpload
 from cqs.util.fair_semaphore import FairSemaphore
 from tests.console.desk import Desk
-from tests.protocol.test_admission import occupy
+from tests.protocol.stalling import occupy
 from tests.protocol.world import make_world, read_answer
 from tests.support.waiting import eventually
 

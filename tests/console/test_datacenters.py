@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 
 import msgspec
 import pytest
 
-from cqs.admin.console import About
 from cqs.admin.state.probes import PROBE_INTERVAL_MS, RemoteNodesProbe
 from cqs.cache.interface import State
 from cqs.cluster.homes import BELIEVED_MS
@@ -18,25 +15,16 @@ from cqs.queue import Redrive
 from cqs.service.engine import Engine
 from cqs.service.peek import oldest
 from cqs.store.interface import StoreHost, StoreReport
-from tests.console.desk import Desk, make_desk
+from tests.console.desk import Desk
+from tests.console.pages import desk_of
 from tests.support.cluster import two_datacenters, unserved
-from tests.support.engine import ACCOUNT, Bench
+from tests.support.engine import ACCOUNT
 from tests.support.waiting import yield_until
 
 pytestmark = pytest.mark.slow
 
 NOT_HERE = "This queue’s home is {}. It is served there"
 REFUSED = "sends and deletes are answered with 503"
-
-
-@asynccontextmanager
-async def desk_of(bench: Bench) -> AsyncIterator[Desk]:
-    """Returns the console of that node."""
-    desk = await make_desk(about=About(nodes=bench.engine.cluster.nodes), bench=bench)
-    try:
-        yield desk
-    finally:
-        await desk.client.close()
 
 
 @pytest.mark.parametrize("name", ["orders", "orders.fifo"])

@@ -10,11 +10,11 @@ import pytest
 
 from cqs.admin.actions import redrive
 from cqs.service.by_id import resend
+from tests.console.dead_letter_helpers import DEAD, bodies, job_ended, post_redrive
+from tests.console.forms import read_form
 from tests.console.hostile import let_through
-from tests.console.test_dead_letters import DEAD, bodies, job_ended, post_redrive
-from tests.console.test_redrive_scope import read_form
-from tests.console.test_tenants import JOBS
-from tests.protocol.test_pools import Jobs
+from tests.console.pages import JOBS
+from tests.protocol.extension_calls import Jobs
 from tests.protocol.world import make_world
 
 pytestmark = pytest.mark.slow

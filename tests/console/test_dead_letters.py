@@ -22,15 +22,14 @@ from cqs.service.message_rules import MessageInput
 from cqs.service.moves import runner as move_runner
 from cqs.service.send import send_batch
 from cqs.store.interface import Claim, Wanted
-from tests.console.desk import Desk, Seen
+from tests.console.dead_letter_helpers import DEAD, bodies, job_ended, post_redrive
+from tests.console.desk import Desk
 from tests.console.message_helpers import there
 from tests.support.engine import ACCOUNT
 from tests.support.waiting import yield_until
 from tests.unit.service.moves.dead_letters import bury, one_pair
 
 pytestmark = pytest.mark.slow
-
-DEAD = f"/q/{ACCOUNT}/dead"
 
 
 @pytest.fixture
@@ -51,21 +50,6 @@ async def dead(desk: Desk) -> Queue:
 
 def _error(text: str) -> Attribute:
     return Attribute("ErrorMessage", "String", text.encode())
-
-
-async def bodies(desk: Desk, name: str) -> list[str]:
-    queue = next(one for one in desk.bench.engine.registry if one.name == name)
-    return sorted(one.message.body for one in await there(desk, queue))
-
-
-async def job_ended(desk: Desk) -> Job:
-    job = desk.console.jobs.in_account(ACCOUNT)[0]
-    await yield_until(lambda: not job.is_running)
-    return job
-
-
-async def post_redrive(desk: Desk, which: str, **fields: str | list[str]) -> Seen:
-    return await desk.post(f"{DEAD}/redrive", {"which": which, **fields})
 
 
 async def test_the_list_of_dead_letter_queues_says_whose_they_are(desk: Desk, dead: Queue) -> None:

@@ -4,8 +4,6 @@ them."""
 from __future__ import annotations
 
 import json
-import re
-from html import unescape
 
 import pytest
 from hypothesis import given
@@ -19,35 +17,14 @@ from cqs.queue import Queue, QueueName, Redrive, RedriveAllow, RedrivePermission
 from cqs.service import queues, tags
 from cqs.service.message_rules import MessageInput
 from cqs.service.send import send
-from tests.console.desk import Desk, Seen
+from tests.console.desk import Desk
+from tests.console.forms import open_form, read_fields
 from tests.console.message_helpers import ORDERS, there
 from tests.support.engine import ACCOUNT
 
 SETTINGS, POLICY = f"{ORDERS}/settings", f"{ORDERS}/policy"
 TAGS = {"a=b": "c=d", "lines": "1\n2\r\n3\r", " padded ": " x ", "quoted": '"x"', "empty": "", "odd": "a\u2028b\x85"}
 STATEMENT = '{"Statement":{"Effect":"Allow","Principal":"*","Action":"sqs:SendMessage","Resource":"*"}}'
-_FIELD = re.compile(r'<(input|textarea|select)([^>]* name="([^"]+)"[^>]*)>(?:(.*?)</\1>)?', re.DOTALL)
-
-
-def read_fields(page: Seen, action: str) -> dict[str, list[str]]:
-    """What a browser would send for the untouched form."""
-    form = page.text.partition(f'action="/ADMIN{action}"')[2].partition("</form>")[0]
-    fields: dict[str, list[str]] = {}
-    for tag, attributes, name, content in _FIELD.findall(form):
-        if tag == "textarea":
-            value = re.sub(r"\r\n?|\n", "\r\n", content.removeprefix("\n"))
-        elif tag == "select":
-            value = (re.findall(r'value="([^"]*)" selected', content) or re.findall(r'value="([^"]*)"', content))[0]
-        elif "checkbox" not in attributes or " checked" in attributes:
-            value = re.sub(r"[\r\n]", "", re.findall(r'value="([^"]*)"', attributes)[0])
-        else:
-            continue
-        fields.setdefault(name, []).append(unescape(value))
-    return fields
-
-
-async def open_form(desk: Desk, path: str) -> dict[str, list[str]]:
-    return read_fields(await desk.get(path), path)
 
 
 def now(desk: Desk) -> Queue:

@@ -19,6 +19,7 @@ from cqs.service.send import send_batch
 from cqs.service.topics import topics
 from tests.console.desk import Desk, make_desk
 from tests.console.hostile import PLAIN_TEXTS, TEXTS, let_through
+from tests.console.pages import concrete
 from tests.console.topic_helpers import make_topic
 from tests.support.engine import ACCOUNT
 
@@ -61,23 +62,6 @@ async def _send_all(desk: Desk, queue: Queue) -> None:
         group = "".join(one for one in text if "!" <= one <= "~")[:100]
         draft = MessageInput(text, attributes, group=group, trace_header=text)
         await send_batch(desk.bench.engine, queue, [draft], text)
-
-
-def concrete(path: str, message_id: str) -> str:
-    """Returns a path of the table with real names filled in."""
-    values = {
-        "{account}": ACCOUNT,
-        "{queue}": "orders",
-        "{topic}": "events",
-        "{message}": message_id,
-        "{user}": "alice",
-        "{job}": "1",
-        "{number}": "1",
-        "{name:.+}": "audit.html",
-    }
-    for name, value in values.items():
-        path = path.replace(name, value)
-    return path
 
 
 def test_the_reader_of_pages_sees_what_runs() -> None:

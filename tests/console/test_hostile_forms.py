@@ -12,7 +12,7 @@ from cqs.admin.routes import ROUTES, Action
 from cqs.queue import Redrive
 from tests.console.desk import Desk, make_desk
 from tests.console.hostile import TEXTS, let_through
-from tests.console.test_every_page import concrete
+from tests.console.pages import concrete
 from tests.console.topic_helpers import make_topic
 from tests.support.engine import ACCOUNT
 

@@ -10,20 +10,15 @@ from cqs.errors import CacheUnavailable, StoreUnavailable
 from cqs.identity import Role
 from cqs.metrics.declarations import CACHE_TROUBLE
 from cqs.node.saturation import TROUBLE
-from cqs.node.statistics import Sampler
 from cqs.queue import QueueName, Redrive
 from cqs.service import queues
 from cqs.sharding.shard import shard_of
 from cqs.store.coordination import Node
 from tests.console.desk import Desk, make_desk
+from tests.console.pages import words
 from tests.support.engine import ACCOUNT
 
 pytestmark = pytest.mark.slow
-
-
-async def words(desk: Desk) -> str:
-    await Sampler(desk.bench.engine).sample()
-    return (await desk.get("/")).words
 
 
 async def test_nothing_needs_attention_when_all_is_well(desk: Desk) -> None:

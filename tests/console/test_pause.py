@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.console.message_helpers import ORDERS
-from tests.console.test_overview import words
+from tests.console.pages import words
 
 pytestmark = pytest.mark.slow
 

@@ -6,7 +6,7 @@ import pytest
 
 from tests.console.desk import Desk
 from tests.support.engine import ACCOUNT
-from tests.unit.node.test_stalls import ask, make_takes_empty
+from tests.unit.node.watching import ask, make_takes_empty
 
 pytestmark = pytest.mark.slow
 

@@ -13,8 +13,9 @@ from cqs.service import tags
 from cqs.service.by_id import resend
 from cqs.service.message_rules import MessageInput
 from cqs.service.send import send_batch
+from tests.console.dead_letter_helpers import DEAD, bodies, job_ended, post_redrive
+from tests.console.forms import read_form
 from tests.console.message_helpers import ORDERS, ids
-from tests.console.test_dead_letters import DEAD, bodies, job_ended, post_redrive
 from tests.console.topic_helpers import make_topic
 from tests.support.engine import ACCOUNT
 from tests.unit.service.moves.dead_letters import bury, one_pair
@@ -31,15 +32,6 @@ async def dead(desk):
     await desk.bench.send(queue, SILENT)
     await desk.get("/queues")
     return queue
-
-
-def read_form(page, marker):
-    """Returns the hidden fields of the form whose tag has the marker."""
-    (form,) = re.findall(rf"<form[^>]*{marker}.*?</form>", page.text, re.DOTALL)
-    fields = {}
-    for name, value in re.findall(r'type="hidden" name="(\w+)" value="([^"]*)"', form):
-        fields.setdefault(name, []).append(unescape(value))
-    return fields
 
 
 async def open_group(desk, place):

@@ -17,10 +17,9 @@ from spark_jobs.views import Views
 from tests.console.desk import Desk, make_desk
 from tests.console.hostile import let_through
 from tests.drills.drills import DRILLS
+from tests.drills.made_up import ROW
 from tests.drills.report import UNFINISHED, begin_row, keep
-from tests.drills.test_report import ROW
-from tests.spark.test_report import found
-from tests.spark.test_report_views import view
+from tests.spark.reports import found, view
 from tests.support.engine import ACCOUNT
 
 pytestmark = pytest.mark.slow

@@ -12,7 +12,7 @@ from cqs.identity import Role
 from cqs.queue import QueueName, Redrive
 from cqs.service import queues
 from tests.console.desk import Desk
-from tests.console.test_every_page import concrete
+from tests.console.pages import concrete
 from tests.console.topic_helpers import make_topic
 from tests.support.engine import ACCOUNT
 

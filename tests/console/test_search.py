@@ -18,9 +18,9 @@ from cqs.queue import Redrive
 from cqs.service import peek
 from cqs.service.message_rules import MessageInput
 from cqs.service.send import send_batch
+from tests.console.dead_letter_helpers import DEAD, bodies, job_ended, post_redrive
 from tests.console.desk import Desk, make_desk
 from tests.console.message_helpers import ids, there
-from tests.console.test_dead_letters import DEAD, bodies, job_ended, post_redrive
 
 pytestmark = pytest.mark.slow
 ORDER = '{"items": [{"sku": "A-7"}]}'

@@ -16,9 +16,9 @@ from cqs.service.queue_update import edit
 from cqs.service.shards import status as shard_status
 from cqs.service.shards.autoscaler import report_load
 from tests.console.desk import make_desk
+from tests.console.forms import open_form, read_fields
 from tests.console.message_helpers import ORDERS
-from tests.console.test_datacenters import desk_of
-from tests.console.test_edits import open_form, read_fields
+from tests.console.pages import desk_of
 from tests.support.cluster import Town
 from tests.support.engine import ACCOUNT
 

@@ -11,7 +11,7 @@ from cqs.node.statistics import Sampler
 from cqs.queue import Redrive
 from tests.console.desk import make_desk
 from tests.console.message_helpers import ORDERS, ids
-from tests.unit.service.shards.test_shards import create, key_on
+from tests.support.shards import create, key_on
 
 pytestmark = pytest.mark.slow
 

@@ -23,12 +23,12 @@ from cqs.service.pools import tenants, zones
 from cqs.service.send import send_batch
 from tests.console.desk import Desk, Seen, make_desk
 from tests.console.hostile import TEXTS, let_through
+from tests.console.pages import JOBS
 from tests.support.engine import ACCOUNT, Bench, make_bench
 from tests.support.waiting import yield_until
 
 pytestmark = pytest.mark.slow
 
-JOBS = f"/q/{ACCOUNT}/jobs"
 ACME = f"{JOBS}/tenant?tenant=acme"
 
 

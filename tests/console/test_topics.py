@@ -14,15 +14,12 @@ from cqs.service import queues
 from cqs.service.topics import topics
 from tests.console.desk import make_desk
 from tests.console.hostile import PLAIN_TEXTS, let_through
-from tests.console.topic_helpers import make_topic
+from tests.console.topic_helpers import EVENTS, OTHER, RAW, make_topic, write_policy
 from tests.protocol.measured import measured_bench
 from tests.support.engine import ACCOUNT
 
 pytestmark = pytest.mark.slow
 
-EVENTS = f"/t/{ACCOUNT}/events"
-OTHER = "111122223333"
-RAW = {"RawMessageDelivery": "true"}
 RED = '{"colour": ["red"]}'
 IS_RED = {"attribute_name": "colour", "attribute_type": "String", "attribute_value": "red"}
 
@@ -38,11 +35,6 @@ async def open_desk():
     yield open_one
     for desk in desks:
         await desk.client.close()
-
-
-def write_policy(effect, action, principal="*"):
-    statement = {"Effect": effect, "Principal": principal, "Action": action, "Resource": "*"}
-    return json.dumps({"Version": "2012-10-17", "Statement": [statement]})
 
 
 async def test_a_topic_is_created_subscribed_to_and_deleted(desk):

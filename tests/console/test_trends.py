@@ -13,7 +13,7 @@ from cqs.node.statistics import Sampler
 from cqs.service import queues
 from tests.console.desk import Desk
 from tests.console.message_helpers import ORDERS
-from tests.console.test_overview import words
+from tests.console.pages import words
 
 pytestmark = pytest.mark.slow
 SHAPES = {

@@ -13,8 +13,7 @@ from cqs.service.topics import topics
 from cqs.topic import Copy, CopyOutcome
 from tests.console.desk import make_desk
 from tests.console.hostile import let_through
-from tests.console.test_topics import EVENTS, OTHER, RAW, write_policy
-from tests.console.topic_helpers import make_topic
+from tests.console.topic_helpers import EVENTS, OTHER, RAW, make_topic, write_policy
 from tests.protocol.measured import measured_bench
 from tests.support.engine import ACCOUNT, make_bench
 from tests.support.subscribers import (

@@ -1,9 +1,17 @@
+"""Topics, subscriptions and policies for the tests of the console."""
+
 from __future__ import annotations
+
+import json
 
 from cqs.identity import Caller
 from cqs.service.topics import subscriptions, topics
 from cqs.topic import TopicName
 from tests.support.engine import ACCOUNT
+
+EVENTS = f"/t/{ACCOUNT}/events"
+OTHER = "111122223333"
+RAW = {"RawMessageDelivery": "true"}
 
 
 async def make_topic(engine, name, subscribed, **attributes):
@@ -14,3 +22,8 @@ async def make_topic(engine, name, subscribed, **attributes):
         new = subscriptions.draft(engine, topic, Caller(account=ACCOUNT), arn, own)
         await subscriptions.subscribe(engine, topic, new)
     return await topics.find(engine, topic.key)
+
+
+def write_policy(effect, action, principal="*"):
+    statement = {"Effect": effect, "Principal": principal, "Action": action, "Resource": "*"}
+    return json.dumps({"Version": "2012-10-17", "Statement": [statement]})

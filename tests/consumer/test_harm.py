@@ -5,72 +5,19 @@ import json
 import os
 import signal
 import socket
-import sys
 from collections import Counter
-from pathlib import Path
 from urllib.request import urlopen
 
 import pytest
 
-from cqs.consumer import App
 from tests.consumer import harmful_jobs as jobs
 from tests.consumer.helpers import count_messages, read_reasons
-from tests.support import launcher
+from tests.consumer.worker_site import extended, is_running
+from tests.consumer.worker_site import site as site
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.slow
-extended = pytest.mark.extended
 both = pytest.mark.parametrize("mode", ["--concurrency=3", pytest.param("--processes=2", marks=extended)])
-
-
-class Site:
-    def __init__(self, path):
-        self.path, self.workers = path, []
-        (path / "events").touch()
-        self.add_code(Path(jobs.__file__).read_text())
-
-    def add_code(self, code):
-        with (self.path / "myapp.py").open("a") as file:
-            print(code, file=file)
-
-    def start(self, *arguments, **options):
-        command = [sys.executable, "-P", "-m", "cqs", "work", "myapp", *arguments]
-        with (self.path / "log").open("a") as log:
-            self.workers.append(launcher.launch(command, cwd=self.path, stdout=log, stderr=log, **options))
-        return self.workers[-1]
-
-    def run(self, *arguments, **options):
-        return self.start("--until-idle", *arguments, **options).wait(180)
-
-    def read(self, event):
-        return [line.split()[1] for line in (self.path / "events").read_text().splitlines() if line.split()[0] == event]
-
-    @property
-    def log(self):
-        return (self.path / "log").read_text()
-
-
-@pytest.fixture
-def site(cqs_server, tmp_path):
-    site = Site(tmp_path)
-    yield site
-    for worker in site.workers:
-        worker.kill()
-        worker.wait()
-    print(site.log[-5_000:])
-
-
-def is_running(pid):
-    try:
-        os.kill(int(pid), 0)
-        return sys.platform != "linux" or ") Z " not in Path(f"/proc/{pid}/stat").read_text()
-    except (ProcessLookupError, FileNotFoundError):
-        return False
-
-
-async def enqueue_added(name, **arguments):
-    """A job of a task that only the site's copy of the app has."""
-    await App(pool="jobs").task(name=name)(lambda how="": None).enqueue(**arguments)
 
 
 async def enqueue(task, count):

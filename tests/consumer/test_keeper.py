@@ -18,7 +18,7 @@ from cqs.consumer.transport.source import Change, Source
 from cqs.util import descendants
 from tests.consumer import harmful_jobs as jobs
 from tests.consumer.helpers import count_messages, receive
-from tests.consumer.test_harm import extended, is_running, site  # noqa: F401
+from tests.consumer.worker_site import extended, is_running, site  # noqa: F401
 from tests.support.needs import needs
 from tests.support.waiting import until
 

@@ -1,54 +1,16 @@
 """What the resource trackers of a job's processes hold is removed, however these processes are ended."""
 
-import os
 import signal
-import sys
-from pathlib import Path
 
 import pytest
 
-from tests.consumer.test_harm import extended, is_running, site  # noqa: F401
-from tests.support import launcher
+from tests.consumer.worker_site import extended, is_running, list_left, site, start  # noqa: F401
+from tests.consumer.worker_site import holding as holding
 from tests.support.needs import needs
 from tests.support.waiting import until
 
 # ruff: noqa: F811
 pytestmark = [pytest.mark.slow, needs("unshare")]  # stands for Linux, which has /dev/shm
-
-HOLD = """
-from multiprocessing.shared_memory import SharedMemory
-
-def hold(*_):
-    kept.extend([SharedMemory(create=True, size=1), multiprocessing.get_context("spawn").Lock()])
-    record("pid", subprocess.Popen(["sh", "-c", "trap '' TERM; exec sleep 600"]).pid)
-    record("held", kept[-2].name)
-    record("held", "sem." + kept[-1]._semlock.name[1:])
-    time.sleep(600)
-
-app.task(name="hold")(lambda: hold())
-app.task(name="hold_briefly", timeout=5, retries=0)(lambda: hold())
-"""
-
-
-def start(site, *arguments, wrapper=()):
-    with (site.path / "log").open("a") as log:
-        command = [*wrapper, sys.executable, "-P", "-m", "cqs", *arguments]
-        site.workers.append(launcher.launch(command, cwd=site.path, stdout=log, stderr=log))
-    return site.workers[-1]
-
-
-def list_left(site):
-    return [path for name in site.read("held") if (path := Path("/dev/shm", name)).exists()]
-
-
-@pytest.fixture
-def holding(site):
-    site.add_code(HOLD)
-    yield site
-    for path in list_left(site):
-        path.unlink()
-    for pid in filter(is_running, site.read("pid")):
-        os.kill(int(pid), signal.SIGKILL)
 
 
 async def wait_until_clean(site):

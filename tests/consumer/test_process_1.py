@@ -7,8 +7,7 @@ import subprocess
 import pytest
 
 from cqs.util.descendants import read_processes
-from tests.consumer.test_harm import extended, site  # noqa: F401
-from tests.consumer.test_leaks import holding, list_left, start  # noqa: F401
+from tests.consumer.worker_site import extended, holding, list_left, site, start  # noqa: F401  # noqa: F401
 from tests.support.needs import absent, needs
 from tests.support.waiting import until
 

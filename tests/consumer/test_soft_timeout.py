@@ -13,8 +13,8 @@ import pytest
 from cqs.consumer import App, SoftTimeout, get_current_job
 from tests.consumer import harmful_jobs as jobs
 from tests.consumer.helpers import read_reasons
-from tests.consumer.test_harm import enqueue_added
-from tests.consumer.test_harm import site as site
+from tests.consumer.worker_site import enqueue_added
+from tests.consumer.worker_site import site as site
 
 slow = pytest.mark.slow
 

@@ -9,8 +9,8 @@ import pytest
 
 from cqs.consumer.worker import watchdog
 from tests.consumer import harmful_jobs as jobs
-from tests.consumer.test_harm import enqueue_added
-from tests.consumer.test_harm import site as site
+from tests.consumer.worker_site import enqueue_added
+from tests.consumer.worker_site import site as site
 
 pytestmark = [pytest.mark.slow, pytest.mark.extended]
 IMPATIENT = "from cqs.consumer.worker import watchdog as w; w.BLOCKED_S, w.UNMOVED_S = 1, 3"

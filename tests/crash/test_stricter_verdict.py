@@ -4,7 +4,7 @@ import pytest
 
 from tests.crash.verdict import judge
 from tests.drills.history import Outcome
-from tests.drills.test_verdict import Story
+from tests.drills.made_up import Story
 
 
 @pytest.mark.parametrize(

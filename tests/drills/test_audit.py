@@ -28,8 +28,8 @@ from cqs.audit.statement import Counts
 from cqs.clock import SystemClock
 from cqs.journal.archive import open_archive
 from cqs.store.cassandra import CassandraStore
+from tests.integration.journals import read_events, read_gauge
 from tests.integration.process import ROOT, serving
-from tests.integration.test_journal_upload import read_events, read_gauge
 from tests.support.cassandra_server import free_ports, to_flags, to_login_flags
 from tests.support.needs import needs
 from tests.support.processes import children_of

@@ -9,9 +9,9 @@ import pytest
 from tests.drills.drills import DRILLS
 from tests.drills.history import Call, Probe
 from tests.drills.load import PROBE_ROUNDS, Run
+from tests.drills.made_up import Story
 from tests.drills.progress import RECOVERY_S, find_stalls
 from tests.drills.result import Result
-from tests.drills.test_verdict import Story
 from tests.drills.verdict import judge
 
 NUMBERS = range(1_000)

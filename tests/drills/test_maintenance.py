@@ -23,20 +23,12 @@ from cassandra.policies import WhiteListRoundRobinPolicy
 from cqs.client import Client
 from deploy.cluster.cluster import Cluster, Share
 from deploy.cluster.ring import Node, Tuning
+from tests.drills.maintenance import WAIT_S, read_commands, wait_until_up
 from tests.support.needs import needs
-from tests.unit.sources import ROOT
 
-MANUAL = (ROOT / "docs/guides/cluster.md").read_text()
-WAIT_S = 120
 TUNING = Tuning(is_brief=True, has_jmx=True, settings=("dynamic_snitch: false", "hinted_handoff_enabled: false"))
 """Without the dynamic snitch, a node answers a scan at consistency ONE from its own data."""
 QUICK_JOIN = "-Dcassandra.broadcast_interval_ms=1000"
-
-
-def read_commands(heading: str, start: str = "nodetool ") -> list[list[str]]:
-    """The words after `start` of each command in a section of the manual."""
-    section = MANUAL.partition(f"\n## {heading}\n")[2].partition("\n## ")[0]
-    return [found.split() for found in re.findall(f"(?:^|`){start}([^`#\n]+)", section, re.MULTILINE)]
 
 
 class Traffic:
@@ -84,14 +76,6 @@ def read_bodies(node: Node) -> set[str]:
     """The messages of this one replica."""
     with connect(node) as session:
         return {row.body.decode() for row in session.execute("SELECT body FROM messages")}
-
-
-def wait_until_up(nodes: list[Node]) -> None:
-    """Returns when each of the nodes takes exactly these to be up."""
-    deadline, wanted = time.monotonic() + WAIT_S, {node.address for node in nodes}
-    for node in nodes:
-        while set(re.findall(r"^UN +(\S+)", status := node.run_nodetool("status"), re.MULTILINE)) != wanted:
-            assert time.monotonic() < deadline, status
 
 
 def miss_writes(cluster: Cluster, node: Node, traffic: Traffic) -> None:

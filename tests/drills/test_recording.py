@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from tests.drills.drills import DRILLS
+from tests.drills.made_up import ROW
 from tests.drills.recording import publish
 from tests.drills.report import UNFINISHED, keep, read_rows
-from tests.drills.test_report import ROW
 
 ENDS = {
     "passes": [],

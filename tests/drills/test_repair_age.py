@@ -18,7 +18,7 @@ from cqs.store.cassandra import Options, probe, schema
 from cqs.store.cassandra.repair_history import TABLES
 from deploy.cluster.jars import CassandraFailed
 from deploy.cluster.ring import Node
-from tests.drills.test_maintenance import WAIT_S, read_commands, wait_until_up
+from tests.drills.maintenance import WAIT_S, read_commands, wait_until_up
 from tests.integration.doctor_case import doctor
 from tests.integration.process import serving
 from tests.support.cassandra_server import Ring, Tuning, options_of, to_flags

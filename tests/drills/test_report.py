@@ -17,18 +17,12 @@ from tests.drills.datacenter_faults import ALONE
 from tests.drills.drills import DRILLS, Drill
 from tests.drills.faults import nothing
 from tests.drills.load import Run
+from tests.drills.made_up import ROW
 from tests.drills.place import Kind
-from tests.drills.report import MANUAL, Row, commit_here, insert_totals, keep, list_stale, page, read_rows
+from tests.drills.report import MANUAL, commit_here, insert_totals, keep, list_stale, page, read_rows
 from tests.drills.result import LOST_IN_POPS, Result
 from tests.drills.verdict import Cause, Verdict
 from tests.support.needs import absent
-
-ROW = Row(
-    name=DRILLS[1].name, place="here", is_long=False, messages=2_000, seed=7, load="light", acknowledged=1_999, lost=0,
-    duplicated=3, allowed=4, causes={"copy": 2, "delete": 1}, recovered=1, resurrected=0, stuck=0, out_of_order=0,
-    p50_ms=1.5, p99_ms=20.0, recovery_s=0.25, failed_calls=5, faults=1, command="python -m tests.drills",
-    version=cqs.__version__, processor="Z80",
-)  # fmt: skip
 
 
 def test_last_figures_of_each_drill_are_kept_in_order(tmp_path: Path) -> None:

@@ -10,66 +10,14 @@ from tests.drills.history import (
     POPS,
     UNSENT,
     Call,
-    Delete,
     Empty,
     Fault,
     History,
-    LetGo,
     Outcome,
-    Receive,
     Send,
-    Withheld,
 )
+from tests.drills.made_up import Story
 from tests.drills.verdict import Cause, Verdict, judge, recovery_s
-
-HIDDEN_S = 10.0
-
-
-class Story:
-    """Builds a history of one queue. Messages are numbers; ids default to `m` and the number."""
-
-    def __init__(self, queue: str = "q") -> None:
-        self.queue = queue
-        self.history = History()
-        self._answers = 0
-
-    def send(self, *numbers: int, group: str = "", unknown: int = 0, is_acknowledged: bool = True) -> Story:
-        for number in numbers:
-            message_id = f"m{number}" if is_acknowledged else ""
-            self.history.sends.append(Send(self.queue, number, group, 0.0, 0.5, message_id, unknown))
-        return self
-
-    def receive(self, at_s: float, *numbers: int | None, message_id: str = "", count: int = 1) -> Story:
-        self._answers += 1
-        for place, number in enumerate(numbers):
-            one = Receive(
-                self.queue, number, message_id or f"m{number}", count, at_s, at_s + 0.1, HIDDEN_S, self._answers, place
-            )
-            self.history.receives.append(one)
-        return self
-
-    def delete(self, at_s: float, *numbers: int, outcome: Outcome = Outcome.DONE) -> Story:
-        self.history.deletes += [Delete(self.queue, f"m{number}", at_s, at_s + 0.1, outcome) for number in numbers]
-        return self
-
-    def pop(self, at_s: float, *numbers: int, error: str = "") -> Story:
-        self.history.calls.append(Call(POPS[self.queue], at_s, at_s + 0.1, not error, error, self.queue))
-        return self.receive(at_s, *numbers).delete(at_s + 0.1, *numbers)
-
-    def withhold(self, at_s: float, number: int) -> Story:
-        self.history.withheld.append(Withheld(self.queue, f"m{number}", at_s))
-        return self
-
-    def let_go(self, at_s: float, number: int, *, is_given_back: bool = False) -> Story:
-        self.history.let_go.append(LetGo(self.queue, f"m{number}", at_s, is_given_back))
-        return self
-
-    def fault(self, started_s: float, ended_s: float) -> Story:
-        self.history.faults.append(Fault("fault", started_s, ended_s))
-        return self
-
-    def judge(self, settle_s: float = 0.0, fifo_copies: int = 1) -> Verdict:
-        return judge(self.history, settle_s, fifo_copies)
 
 
 def test_message_that_was_sent_received_and_deleted_is_in_order() -> None:

@@ -18,13 +18,12 @@ import pytest
 
 from spark_jobs.checks.findings import Totals
 from spark_jobs.common.session import SMALL
-from tests.spark.golden import Golden
+from tests.integration.audits import LAST_LINE, NOTHING_STORED, ROOT, write_journal
 from tests.support.cassandra_server import brief_java
 from tests.support.needs import needs
 from tests.support.waiting import wait_until
 
 pytestmark = [needs("java"), pytest.mark.extended, pytest.mark.timeout(600)]
-ROOT = Path(__file__).parents[2]
 _BRIEF = "-XX:+UseSerialGC -XX:TieredStopAtLevel=1"
 CLUSTER = {
     "spark.master": "local-cluster[2,1,1024]",
@@ -33,11 +32,6 @@ CLUSTER = {
     "spark.executor.extraJavaOptions": _BRIEF,
 }
 """Two executors, each a process, with Spark's defaults for queries."""
-NOTHING_STORED = {"stored": 0, "lost": 0, "orphans": 0, "still_stored": 0, "corrupted": 0}
-LAST_LINE = re.compile(
-    r"verdict: acknowledged (\d+) lost 0 duplicates \d+ \(λ \S+\) out-of-order \S+% displacement \S+ proven "
-    r"report (\S+)"
-)
 
 
 def run(*arguments: str) -> tuple[int, str]:
@@ -118,14 +112,6 @@ def submit(folder: Path, entry: str, *arguments: str, settings: dict[str, str]) 
         "SPARK_LOCAL_IP": "127.0.0.1",
     }
     return subprocess.run(command, capture_output=True, text=True, check=False, cwd=folder, env=environment)
-
-
-def write_journal(folder: Path) -> None:
-    """The FIFO queue makes the executors import the checks."""
-    golden = Golden(folder, seed=4)
-    queue = golden.queue("payments.fifo")
-    golden.consume(queue, *golden.send(queue, 3, group="g"))
-    golden.close()
 
 
 def test_audit_runs_on_a_cluster_with_journal_and_output_on_its_file_system(tmp_path: Path) -> None:

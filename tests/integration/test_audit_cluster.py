@@ -15,8 +15,8 @@ import pytest
 
 from cqs.journal.archive import open_archive
 from deploy.cluster.ports import free_ports
+from tests.integration.audits import write_journal
 from tests.integration.process import ROOT, serving
-from tests.integration.test_audit import write_journal
 from tests.spark.replay import mixed
 from tests.spark.s3a import build_submit_arguments
 from tests.support import wheel

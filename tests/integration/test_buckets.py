@@ -3,34 +3,19 @@
 import base64
 import json
 import uuid
-from contextlib import closing
 from pathlib import Path
 
-import boto3
 import pytest
 
 from cqs.journal.archive import open_archive
+from tests.integration.buckets import minio as minio
+from tests.integration.buckets import s3 as s3
 from tests.integration.process import serving
 from tests.support.needs import needs
-from tests.support.s3_server import serve_minio
 from tests.support.tls import certificate
 
 pytestmark = [pytest.mark.extended, needs("openssl")]
 KEY = "1970-01-01/00/a.jsonl.gz"
-
-
-@pytest.fixture(scope="module")
-def minio(tmp_path_factory):
-    with serve_minio(tmp_path_factory.mktemp("minio")) as variables:
-        yield variables
-
-
-@pytest.fixture
-def s3(minio, monkeypatch):
-    for name, value in minio.items():
-        monkeypatch.setenv(name, value)
-    with closing(boto3.Session().client("s3", minio["AWS_REGION"], endpoint_url=minio["AWS_ENDPOINT_URL_S3"])) as s3:
-        yield s3
 
 
 @pytest.fixture

@@ -11,9 +11,9 @@ import pytest
 import redis
 
 from tests.compat.encrypted_sample import BODIES, MARK, MASTER_KEY, TRACES, check_marked, send, write_marked
+from tests.compat.other_code import run
 from tests.compat.postgres_sample import create_settings
 from tests.compat.server import ROOT, Server, create_keyspace, wait_until
-from tests.compat.test_raised_version import run
 from tests.contract.cassandra.home import ask
 from tests.support import cassandra_server
 from tests.support.needs import needs

@@ -19,8 +19,9 @@ from botocore.exceptions import ClientError
 
 from cqs.api.forwarding.handshake import PREFACE
 from deploy.pair.postgres import ReplicatedPostgres
+from tests.integration.forwarding import post, read, read_metric, start_both
+from tests.integration.pair import postgres, run, settings, start, until_active  # noqa: F401 (fixtures)
 from tests.integration.process import serving, until_waiting
-from tests.integration.test_pair import postgres, run, settings, start, until_active  # noqa: F401 (fixtures)
 from tests.support.needs import needs
 from tests.support.processes import is_stopped
 from tests.support.tls import certificate
@@ -32,33 +33,11 @@ extended = pytest.mark.extended
 SHORT = "--pair-lease", "2s"
 
 
-def read_metric(server, name):
-    return next(
-        float(line.split()[1]) for line in server.get("/metrics")[1].splitlines() if line.startswith(f"{name} ")
-    )
-
-
-def start_both(start, *flags):
-    first, second = start("first", *flags), start("second", *flags)
-    wait_until(lambda: read_metric(first, "cqs_standby_servers"))
-    return first, second
-
-
 def connect(server, source="127.0.0.1", tls=None):
     port = urlsplit(server.endpoint).port
     if tls is not None:
         return http.client.HTTPSConnection("127.0.0.1", port, timeout=60, source_address=(source, 0), context=tls)
     return http.client.HTTPConnection("127.0.0.1", port, 60, (source, 0))
-
-
-def post(connection, action, **members):
-    headers = {"Content-Type": "application/x-amz-json-1.0", "X-Amz-Target": f"AmazonSQS.{action}"}
-    connection.request("POST", "/", json.dumps(members), headers)
-
-
-def read(connection):
-    with connection.getresponse() as response:
-        return response.status, json.loads(response.read() or "{}")
 
 
 def refuse(server, action, **members):

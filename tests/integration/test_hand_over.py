@@ -15,7 +15,7 @@ from tests.compat.pool_sample import check_pool, write_pool
 from tests.compat.server import ACCOUNT, KEY, Rejected, Server, wait_until
 from tests.compat.shard_sample import check_shards, receive_all, write_shards
 from tests.compat.topic_sample import RAW, check_topics, create_topic, publish, write_topics
-from tests.integration.test_console_process import PASSWORD, Browser
+from tests.integration.browser import PASSWORD, Browser
 from tests.support.needs import needs
 from tests.support.postgres_server import create_database, run_postgres
 from tests.support.receiver import Receiver

@@ -14,9 +14,9 @@ import pytest
 
 from deploy.cluster.ports import free_ports
 from deploy.pair.pair import Pair
+from tests.integration.calls import call
+from tests.integration.forwarding import post, read
 from tests.integration.process import ROOT, serving, until_waiting
-from tests.integration.test_forwarding import post, read
-from tests.integration.test_make_pair import call
 from tests.support.needs import needs
 from tests.support.processes import is_stopped
 from tests.support.tls import certificate

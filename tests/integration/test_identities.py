@@ -11,23 +11,13 @@ import pytest
 from click.testing import CliRunner
 
 from cqs.cli import cli
-from cqs.client import CallFailed, Client, Keys
 from cqs.errors import CannotStart, ConfigError, IdentityError
+from tests.integration.credentials import USERS, accepts, connect, read_until
 from tests.integration.doctor_case import doctor
 from tests.integration.process import serving
 
 pytestmark = pytest.mark.slow
 
-USERS = """
-[[user]]
-name = "root"
-role = "administrator"
-keys = [{ id = "AKIAROOT", secret = "secret of root" }]
-
-[[user]]
-name = "shop"
-keys = [{ id = "AKIASHOP", secret = "first secret" }]
-"""
 ROOT = {"AWS_ACCESS_KEY_ID": "AKIAROOT", "AWS_SECRET_ACCESS_KEY": "secret of root"}
 SHOP = {"AWS_ACCESS_KEY_ID": "AKIASHOP", "AWS_SECRET_ACCESS_KEY": "first secret"}
 
@@ -50,20 +40,6 @@ def flags(file, data):
     return "--data-dir", str(data), "--users-file", str(file), "--auth", "signed"
 
 
-def connect(server, secret, key_id="AKIASHOP"):
-    return Client(server.endpoint, keys=Keys(key_id, secret), environ={})
-
-
-def accepts(server, secret, key_id="AKIASHOP"):
-    with connect(server, secret, key_id) as client:
-        try:
-            client.list_queues()
-        except CallFailed as error:
-            assert error.code in ("SignatureDoesNotMatch", "InvalidClientTokenId"), error
-            return False
-    return True
-
-
 def run(*words, given=None, **env):
     return CliRunner().invoke(cli, [str(word) for word in words], given, env=env)
 
@@ -76,11 +52,6 @@ def told(*words, given=None, **env):
 
 def read_changes(data):
     return [json.loads(line) for line in (data / "console" / "actions.jsonl").read_text().splitlines()]
-
-
-def read_until(server, event):
-    """Returns the next line of the log with this event."""
-    return next(line for line in map(json.loads, server.process.stdout) if line["event"] == event)
 
 
 def test_edit_takes_effect_at_a_restart_and_the_doctor_says_so_before(file, flags, data):

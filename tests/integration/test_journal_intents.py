@@ -7,7 +7,7 @@ import pytest
 
 from cqs.events import EventName
 from cqs.journal.files import find_files
-from tests.integration.test_pair import postgres, settings, start, until_active  # noqa: F401
+from tests.integration.pair import postgres, settings, start, until_active  # noqa: F401
 from tests.support.needs import needs
 from tests.support.waiting import wait_until
 from tests.unit.journal.bench import lines_of

@@ -13,6 +13,7 @@ from cqs import ids
 from cqs.events import EventName
 from cqs.journal.files import find_files
 from spark_jobs.replay.bodies import Content
+from tests.integration.journals import play
 from tests.sdk.server_process import ServerProcess
 from tests.spark.sqs import Sqs
 from tests.support.waiting import wait_until
@@ -21,16 +22,6 @@ from tests.unit.journal.bench import lines_of
 pytestmark = pytest.mark.slow
 
 _WRITTEN_S_MAX = 240
-
-
-def play(server: ServerProcess, count: int) -> None:
-    client = Sqs(server.url)
-    url = client.create_queue("orders", 30)
-    for index in range(count):
-        client.send(url, f"body {index}", Content("run", "s", index, True))
-    for message in client.receive(url, 10, 0):
-        client.delete(url, message["ReceiptHandle"])
-    client.close()
 
 
 def test_killed_server_leaves_every_answered_event_in_a_closed_file(tmp_path: Path) -> None:

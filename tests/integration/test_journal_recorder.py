@@ -23,9 +23,9 @@ from cqs.journal.journal import Journal
 from cqs.journal.options import JournalOptions
 from cqs.journal.records import LINES_MAX
 from cqs.message import Message
-from tests.integration.test_journal_process import play
+from tests.integration.journals import play, recorders_of
 from tests.sdk.server_process import ServerProcess
-from tests.support.processes import children_of, command_of, runs
+from tests.support.processes import runs
 from tests.support.waiting import until
 from tests.unit.journal.bench import QUEUE, lines_of
 
@@ -65,10 +65,6 @@ def lines_in(folder: Path) -> list[list[Line]]:
 
 def events_of(lines: list[Line]) -> list[str]:
     return [line.event.value for line in lines]
-
-
-def recorders_of(server: ServerProcess) -> list[int]:
-    return [pid for pid in children_of(server.pid) if "cqs.journal.recording" in command_of(pid)]
 
 
 async def test_all_that_was_told_is_written_and_the_process_ends(journal: Journal, tmp_path: Path) -> None:

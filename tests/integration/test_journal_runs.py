@@ -7,9 +7,9 @@ import pytest
 
 from cqs.audit.runs import decode_runs, keep_latest
 from cqs.journal.files import find_files
+from tests.integration.pair import postgres, settings, start, until_active  # noqa: F401
 from tests.integration.process import serving
-from tests.integration.test_pair import postgres, settings, start, until_active  # noqa: F401
-from tests.integration.test_workers import workers_of
+from tests.integration.workers import workers_of
 from tests.support.cassandra_server import to_flags
 from tests.support.needs import needs
 from tests.support.waiting import wait_until

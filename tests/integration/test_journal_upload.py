@@ -1,6 +1,5 @@
 """Servers with `journal_url`, as processes."""
 
-import gzip
 import os
 import re
 import signal
@@ -10,9 +9,9 @@ import pytest
 
 from cqs.journal.archive import open_archive
 from cqs.journal.files import find_files
-from cqs.journal.reader import decode_events
+from tests.integration.journals import read_events, read_gauge
+from tests.integration.pair import KEY, run, until_active
 from tests.integration.process import serving
-from tests.integration.test_pair import KEY, run, until_active
 from tests.support.needs import needs
 from tests.support.postgres_server import create_database, run_postgres
 from tests.support.processes import children_of, runs
@@ -37,15 +36,6 @@ def send(server, count=1):
     url = server.call("CreateQueue", QueueName="jobs")["QueueUrl"]
     for _ in range(count):
         server.call("SendMessage", QueueUrl=url, MessageBody="x")
-
-
-def read_events(archive, name):
-    texts = [gzip.decompress(path.read_bytes()) for path in sorted(archive.glob("*/*/*.gz"))]
-    return [one for text in texts for line in text.splitlines() for one in decode_events(line) if one.event == name]
-
-
-def read_gauge(server, name):
-    return float(re.search(rf"^cqs_journal_upload_{name} (.*)", server.get("/metrics")[1], re.M)[1])
 
 
 def find_child(server, module):

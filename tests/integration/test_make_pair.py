@@ -1,29 +1,22 @@
 """`make pair` and its database."""
 
-import json
 import os
 import signal
 import subprocess
 import sys
 from contextlib import suppress
-from urllib.request import Request, urlopen
 
 import psycopg
 import pytest
 
 from deploy.cluster.api_node import ROOT
 from deploy.pair.postgres import ReplicatedPostgres
+from tests.integration.calls import call
 from tests.support.needs import needs
 from tests.support.processes import descendants_of, runs
 from tests.support.waiting import wait_until
 
 pytestmark = [needs("pg_ctlcluster", "/usr/sbin/haproxy"), pytest.mark.slow]
-
-
-def call(endpoint, action, **fields):
-    headers = {"X-Amz-Target": f"AmazonSQS.{action}", "Content-Type": "application/x-amz-json-1.0"}
-    with urlopen(Request(endpoint, json.dumps(fields).encode(), headers), timeout=30) as answer:
-        return json.load(answer)
 
 
 def test_haproxy_follows_a_takeover_and_a_signal_ends_everything():

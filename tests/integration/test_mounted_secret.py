@@ -12,10 +12,10 @@ import pytest
 from cqs.runtime.mounted_files import MountedFiles
 from cqs.runtime.tls import Certificate
 from tests.integration.certificates import make_certificate, tls_flags
+from tests.integration.credentials import USERS, accepts, read_until
+from tests.integration.pair import KEY
 from tests.integration.process import serving
-from tests.integration.test_identities import USERS, accepts, read_until
-from tests.integration.test_pair import KEY
-from tests.integration.test_workers import shown, workers_of
+from tests.integration.workers import shown, workers_of
 from tests.support.cassandra_server import to_flags
 from tests.support.needs import needs
 from tests.support.postgres_server import create_database, run_postgres

@@ -1,12 +1,10 @@
 """Two `cqs serve` processes on one PostgreSQL. The drills do the same under load."""
 
-import base64
 import json
 import os
 import re
 import signal
 import sys
-from contextlib import ExitStack
 from pathlib import Path
 from urllib.error import HTTPError
 from urllib.request import Request, urlopen
@@ -15,43 +13,17 @@ import psycopg
 import pytest
 
 from cqs.util.disclosure import SEE_LOG
+from tests.integration.pair import OTHER_KEY, run, until_active
+from tests.integration.pair import postgres as postgres
+from tests.integration.pair import settings as settings
+from tests.integration.pair import start as start
 from tests.integration.process import refused, serving, serving_by
 from tests.support import launcher
 from tests.support.needs import needs
-from tests.support.postgres_server import create_database, run_postgres
+from tests.support.postgres_server import create_database
 from tests.support.waiting import wait_until
 
 pytestmark = [needs("pg_ctlcluster"), pytest.mark.slow]
-KEY, OTHER_KEY = (base64.b64encode(bytes([number]) * 32).decode() for number in (1, 2))
-
-
-@pytest.fixture(scope="module")
-def postgres():
-    with run_postgres() as host:
-        yield host
-
-
-@pytest.fixture
-def settings(postgres, tmp_path):
-    url = f"postgresql://postgres:hidden@/{create_database(postgres)}?host={postgres}"
-    return {"CQS_POSTGRES": url, "CQS_DATA_DIR": str(tmp_path), "CQS_MASTER_KEY": KEY}
-
-
-@pytest.fixture
-def start(settings):
-    with ExitStack() as stack:
-        yield lambda name, *flags: stack.enter_context(serving("--node-name", name, *flags, **settings))
-
-
-def until_active(server):
-    wait_until(lambda: server.get("/ready")[0] == 200)
-
-
-def run(settings, *words):
-    done = launcher.run(
-        [sys.executable, "-m", "cqs", *words], env=os.environ | settings, capture_output=True, text=True
-    )
-    return done.returncode, done.stdout + done.stderr
 
 
 def test_a_standby_that_holds_nothing_refuses_and_names_the_active_server_until_that_hands_over(start, settings):

@@ -12,8 +12,8 @@ import pytest
 
 from cqs.client import CallFailed, Client
 from cqs.consumer import App
+from tests.integration.pair import postgres, run, settings, start  # noqa: F401 (fixtures)
 from tests.integration.process import serving
-from tests.integration.test_pair import postgres, run, settings, start  # noqa: F401 (fixtures)
 from tests.support.needs import needs
 from tests.support.waiting import wait_until
 

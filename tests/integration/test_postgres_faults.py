@@ -12,8 +12,8 @@ import pytest
 
 from cqs.client import CallFailed, Client
 from deploy.pair.postgres import ReplicatedPostgres
+from tests.integration.pair import KEY, run, until_active
 from tests.integration.process import refused, serving
-from tests.integration.test_pair import KEY, run, until_active
 from tests.support.needs import absent, needs
 from tests.support.pgbouncer import PROGRAM, PgBouncer
 from tests.support.postgres_server import run_postgres

@@ -8,8 +8,8 @@ import pytest
 
 from deploy.cluster.ports import free_ports
 from deploy.pair.postgres import Postgres
+from tests.integration.pair import run
 from tests.integration.process import refused, serving
-from tests.integration.test_pair import run
 from tests.support.needs import needs
 from tests.support.waiting import wait_until
 

@@ -22,7 +22,7 @@ from tests.integration.certificates import make_certificate, tls_flags
 from tests.integration.process import ROOT, Served, serving
 from tests.support.needs import needs
 from tests.support.waiting import wait_until
-from tests.unit.deploy.test_monitoring import FIRST_SCREEN, LINES_MAX, PANELS
+from tests.unit.deploy.monitoring import FIRST_SCREEN, LINES_MAX, PANELS
 
 pytestmark = pytest.mark.slow
 

@@ -13,9 +13,9 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import padding
 
 from cqs.cli import cli
+from tests.integration.calls import connect
 from tests.integration.process import serving
 from tests.integration.signed import KEYS, client, signed_server
-from tests.integration.test_webhook_access import connect
 from tests.support.receiver import Receiver
 from tests.support.waiting import wait_until
 

@@ -13,9 +13,9 @@ from cqs.client import Client
 from cqs.client.signer import Keys
 from deploy.pair.postgres import ReplicatedPostgres
 from tests.drills.node_faults import FAKETIME
+from tests.integration.forwarding import read_metric, start_both
+from tests.integration.pair import OTHER_KEY, postgres, run, settings, start, until_active  # noqa: F401
 from tests.integration.process import serving
-from tests.integration.test_forwarding import read_metric, start_both
-from tests.integration.test_pair import OTHER_KEY, postgres, run, settings, start, until_active  # noqa: F401
 from tests.support.needs import absent, needs
 from tests.support.waiting import wait_until
 

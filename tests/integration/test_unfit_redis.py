@@ -17,7 +17,7 @@ from tests.compat.pool_sample import check_pool, write_pool
 from tests.compat.server import Server
 from tests.compat.shard_sample import check_shards, write_shards
 from tests.compat.topic_sample import check_topics, write_topics
-from tests.contract.redis.test_eviction import flood
+from tests.contract.redis.misconfigured import flood
 from tests.contract.redis.world import admin_of
 from tests.integration.doctor_case import doctor
 from tests.integration.process import refused, serving

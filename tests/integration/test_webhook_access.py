@@ -14,17 +14,13 @@ import botocore.config
 import pytest
 from botocore.exceptions import ClientError
 
+from tests.integration.calls import connect
 from tests.integration.process import refused, serving
-from tests.integration.signed import KEYS, said, signed_server
+from tests.integration.signed import said, signed_server
 from tests.support.receiver import Receiver
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
-
-
-def connect(server, user="alice", service="sns"):
-    keys = dict(zip(("aws_access_key_id", "aws_secret_access_key"), KEYS[user], strict=True))
-    return boto3.client(service, endpoint_url=server.endpoint, region_name="us-east-1", **keys)
 
 
 @pytest.mark.parametrize("auth", ["signed", "enforced"])

@@ -7,7 +7,6 @@ import json
 import os
 import re
 import signal
-import ssl
 import subprocess
 import sys
 import tempfile
@@ -21,12 +20,13 @@ import pytest
 from cqs.events import EventName
 from cqs.journal.files import find_files
 from cqs.store.cassandra import Options
-from tests.integration.certificates import connected, make_certificate, serial_of, tls_flags
+from tests.integration.certificates import make_certificate, tls_flags
 from tests.integration.process import ROOT, START_S_MAX, Served, refused, serving
+from tests.integration.workers import named_children_of, shown, workers_of
 from tests.support import launcher
 from tests.support.cassandra_server import to_flags
 from tests.support.needs import needs
-from tests.support.processes import children_of, name_of, runs
+from tests.support.processes import runs
 from tests.support.waiting import wait_until
 from tests.unit.journal.bench import lines_of
 
@@ -52,15 +52,6 @@ def test_workers_must_share_their_data(flags: tuple[str, ...], tmp_path: Path) -
 def flags(keyspace: Options, tmp_path_factory: pytest.TempPathFactory) -> list[str]:
     data_dir = str(tmp_path_factory.mktemp("node"))
     return ["--workers", str(WORKERS), "--redis", "spawn", "--data-dir", data_dir, *to_flags(keyspace)]
-
-
-def named_children_of(server: Served) -> dict[int, str]:
-    """Returns pids and names of the parent's children."""
-    return {one: name for one in children_of(server.process.pid) if (name := name_of(one))}
-
-
-def workers_of(server: Served) -> set[int]:
-    return {pid for pid, name in named_children_of(server).items() if "redis" not in name}
 
 
 def page_of_all(server: Served) -> str:
@@ -240,11 +231,3 @@ class TestOthers:
             server.process.kill()
             wait_until(lambda: not [pid for pid in children if runs(pid)])
         assert set(FOLDERS.glob("cqs-siblings-*")) - before == set()
-
-
-def shown(port: int) -> int:
-    try:
-        with connected(port) as connection:
-            return serial_of(connection)
-    except (ssl.SSLError, ConnectionError, TimeoutError):
-        return 0

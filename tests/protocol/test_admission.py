@@ -15,8 +15,8 @@ from cqs.errors import OutcomeUnknown, StoreBehind, StoreUnavailable
 from cqs.limits import MESSAGE_SIZE_MAX
 from cqs.service.topics import fan_out
 from cqs.util.coalescer import BYTES_MAX
-from cqs.util.fair_semaphore import FairSemaphore, Permit
-from tests.protocol.test_unread_answers import BOTH_LANES
+from cqs.util.fair_semaphore import FairSemaphore
+from tests.protocol.stalling import BOTH_LANES, occupy, stall
 from tests.protocol.wire import wire
 from tests.protocol.world import FIFO, STANDARD, json_request, make_world, read_answer, until_waiting
 from tests.support.engine import make_bench
@@ -35,26 +35,6 @@ async def world(monkeypatch):
     admission = made.dispatcher.admission = Admission(requests_bytes_max=20_000_000, burst_s=0)
     yield made
     assert (admission.calls.free, admission.answers.free) == (CALLS_BYTES, admission.answers.capacity)
-
-
-def stall(backend, name, is_affected=lambda _: True):
-    """Calls of the method wait for the returned event; the list gets their arguments."""
-    call, opened, seen = getattr(backend, name), asyncio.Event(), []
-
-    async def stalled(*arguments, **named):
-        if is_affected(arguments[0]):
-            seen.append(arguments)
-            await opened.wait()
-        return await call(*arguments, **named)
-
-    setattr(backend, name, stalled)
-    return opened, seen
-
-
-def occupy(semaphore):
-    permit = Permit(semaphore, "others")
-    permit.resize(semaphore.capacity)
-    return permit
 
 
 def start(world, count, action, **members):

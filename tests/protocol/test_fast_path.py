@@ -21,7 +21,7 @@ from cqs.api.request import Request
 from tests.protocol import corpus_form, corpus_http, corpus_json, corpus_messages, corpus_queues
 from tests.protocol.case import Case, Meaning
 from tests.protocol.corpus_http import Raw
-from tests.protocol.test_fuzz import HOSTILE, good
+from tests.protocol.hostile import HOSTILE, good
 from tests.protocol.wire import heard, wire
 from tests.protocol.world import json_request, make_world
 

@@ -11,8 +11,8 @@ from cqs.service.moves import runner as move_runner
 from cqs.service.pools import cancel as cancelling
 from cqs.shapes.extensions import PeekedMessage
 from cqs.transfer.copying import to_import_entry
-from tests.protocol.test_admission import stall
-from tests.protocol.test_pools import HOUR_MS, Jobs, to_wire
+from tests.protocol.extension_calls import HOUR_MS, Jobs, to_wire
+from tests.protocol.stalling import stall
 from tests.protocol.world import make_world
 from tests.support.waiting import eventually
 

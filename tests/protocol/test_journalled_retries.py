@@ -1,6 +1,6 @@
 """The attempts of real calls reach the journal."""
 
-from tests.protocol.test_repeated_receives import Consumer, answered
+from tests.protocol.repeat_suite import Consumer, answered
 from tests.support.engine import make_bench
 from tests.unit.journal.bench import JournalBench
 

@@ -16,7 +16,7 @@ from cqs.service.delete import delete, delete_batch
 from cqs.service.engine import Tuning
 from cqs.service.receive import ReceiveRequest, receive
 from tests.protocol.measured import measured, measured_bench
-from tests.protocol.test_pipeline import Site, list_codes
+from tests.protocol.pipeline_site import Site, list_codes
 from tests.support.cluster import two_nodes
 
 HOUR_MS = 3_600_000

@@ -11,10 +11,10 @@ from msgspec.structs import replace
 from cqs.config import load
 from cqs.identity import Mode
 from cqs.runtime import declared_queues, declared_topics
-from tests.protocol.test_sns_answers import QUEUE, TOPIC, call_sns
+from tests.protocol.sns_calls import QUEUE, TOPIC, call_sns
 from tests.protocol.world import STANDARD, form_request, make_world
 from tests.unit.api.signed_world import make_signed_world, members
-from tests.unit.api.test_topic_access import Accounts
+from tests.unit.api.topic_accounts import Accounts
 
 DEAD = "arn:aws:sqs:us-east-1:000000000000:dead"
 places = pytest.mark.parametrize("place", [":queue", ":000000000000", "us-east-1:dev", "us-east-1:1234", ":"])

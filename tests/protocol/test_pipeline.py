@@ -4,10 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import json
-import random
 from unittest import mock
 
-import msgspec
 import pytest
 from structlog.testing import capture_logs
 
@@ -15,83 +13,17 @@ from cqs import limits
 from cqs.api import parking, pipeline
 from cqs.api.admission import ANSWERS_BYTES_MIN, CALLS_BYTES
 from cqs.api.auth.access import OpenAccess
-from cqs.api.auth.cors import Origins
-from cqs.api.dispatch import Dispatcher, RateLimiter
-from cqs.api.request import RequestIds, index_headers
-from cqs.api.urls import BaseUrls
+from cqs.api.dispatch import RateLimiter
 from cqs.cache.interface import State
 from cqs.errors import AccessDenied, OutcomeUnknown, StoreBehind, StoreUnavailable
 from cqs.service import queues
 from cqs.service.engine import Tuning
 from cqs.sharding.shard import shard_of
 from cqs.util.fair_semaphore import Permit
-from tests.protocol.world import BASE, code_of, headers_of, json_request, make_world
-from tests.support.engine import make_bench, spy_on_commits
+from tests.protocol.pipeline_site import Site, list_codes, park
+from tests.protocol.world import headers_of, make_world
+from tests.support.engine import make_bench
 from tests.support.waiting import eventually, yield_until
-
-
-class Connection:
-    def __init__(self, dispatcher):
-        self.dispatcher = dispatcher
-        self.run = self.reply = self.task = None
-
-    def answer(self, reply):
-        assert self.reply is None
-        self.reply = reply
-
-    def dispatch(self, request, caller=None):
-        self.task = asyncio.ensure_future(self.dispatcher.dispatch(request, caller))
-        self.task.add_done_callback(lambda task: self.answer(task.result()))
-
-    @property
-    def output(self):
-        return json.loads(self.reply.body)
-
-    @property
-    def bodies(self):
-        return [one["Body"] for one in self.output.get("Messages", [])]
-
-    @property
-    def code(self):
-        return code_of(headers_of(self.reply), self.reply.body)
-
-
-class Site:
-    """Ten queues that are in use, and a pipeline."""
-
-    async def open(self, access=None, **parts):
-        self.bench = bench = (await make_world(waits=True)).bench
-        self.queues = [await bench.activate(await bench.create(f"q{number}")) for number in range(10)]
-        self.appends = spy_on_commits(bench.store, "append")
-        self.deletes = spy_on_commits(bench.store, "delete")
-        return self.serve(bench, access, **parts)
-
-    def serve(self, bench, access=None, **parts):
-        ids = RequestIds(random.Random(1))
-        self.dispatcher = Dispatcher(
-            bench.engine, access or OpenAccess(), ids, origins=Origins(), base_urls=BaseUrls(), **parts
-        )
-        self.pipeline = pipeline.Pipeline(self.dispatcher, asyncio.get_running_loop())
-        return self
-
-    def offer(self, action, name, *headers, **members):
-        request = json_request(action, json.dumps({"QueueUrl": f"{BASE}/{name}", **members}).encode(), *headers)
-        request = msgspec.structs.replace(request, head=index_headers(request.headers), headers=[])
-        connection = Connection(self.dispatcher)
-        if not self.pipeline.offer(connection, request, request.head):
-            connection.dispatch(request)
-        return connection
-
-    def send(self, name, body="x", *headers, **members):
-        return self.offer("SendMessage", name, *headers, MessageBody=body, **members)
-
-    def list_events(self, name):
-        return [one for one in self.bench.listener.heard if one[0] == name]
-
-
-async def list_codes(connections):
-    await yield_until(lambda: all(one.reply for one in connections))
-    return [one.code for one in connections]
 
 
 async def test_sends_and_deletes_of_ten_queues_are_one_write_each():
@@ -442,14 +374,6 @@ async def test_a_failed_write_of_several_fifo_queues_frees_all_their_ids(error):
 @pytest.fixture
 def patient(monkeypatch):
     monkeypatch.setattr(parking, "PARKED_NS", 10**15)
-
-
-async def park(site, count, name="q0", **members):
-    waiters = site.bench.engine.waiters
-    total = len(waiters) + count
-    polls = [site.offer("ReceiveMessage", name, WaitTimeSeconds=20, **members) for _ in range(count)]
-    await yield_until(lambda: len(waiters) == total and waiters.is_idle())
-    return polls
 
 
 async def test_long_polls_queue_up_without_a_take_and_those_woken_together_share_one(patient):

@@ -9,7 +9,7 @@ import pytest
 
 from cqs.errors import StoreBehind, StoreUnavailable
 from cqs.store.interface import Wanted
-from tests.protocol.test_pipeline import Site, list_codes
+from tests.protocol.pipeline_site import Site, list_codes
 from tests.protocol.world import headers_of
 from tests.support.cluster import two_nodes
 from tests.support.waiting import yield_a_while, yield_until

@@ -16,7 +16,7 @@ from cqs.api.admission import CALLS_BYTES
 from cqs.api.auth.access import OpenAccess
 from cqs.api.dispatch import LINES_PER_SECOND
 from cqs.errors import AccessDenied, RequestThrottled, StoreUnavailable
-from tests.protocol.test_pipeline import Connection, Site, list_codes, park
+from tests.protocol.pipeline_site import Connection, Site, list_codes, park
 from tests.protocol.world import BASE, headers_of, json_request
 from tests.support.waiting import yield_until
 

@@ -6,10 +6,10 @@ from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.service import import_messages
 from cqs.service.message_rules import MessageInput
 from cqs.sharding.routing import hash_to_shard
-from tests.protocol.test_pools import Jobs, to_wire
+from tests.protocol.extension_calls import Jobs, to_wire
 from tests.protocol.world import make_world
 from tests.support.engine import make_bench
-from tests.unit.service.shards.test_shards import HIGH_THROUGHPUT, create, drain, key_on, receive_all, resize
+from tests.support.shards import HIGH_THROUGHPUT, create, drain, key_on, receive_all, resize
 
 KEYS = [key_on(shard, 4) for shard in range(4)]
 

@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 import json
-from urllib.parse import urlencode
 
 import pytest
 
 from cqs import limits
-from tests.protocol.world import form_request, make_world
-from tests.unit.api.sns_wire import build_form, parse_reply
+from tests.protocol.sns_calls import QUEUE, TOPIC, call_sns
+from tests.protocol.world import make_world
 
-TOPIC = "arn:aws:sns:us-east-1:000000000000:events"
-QUEUE = "arn:aws:sqs:us-east-1:000000000000:orders"
 ON_TOPIC = {"TopicArn": TOPIC}
 TAGS = [{"Key": "a", "Value": "1"}, {"Key": "b", "Value": "2"}]
 BAD_ID = "The Id of a batch entry in the batch request "
@@ -21,11 +18,6 @@ BAD_ORDERING_ID = (
     "The Message{}Id parameter can only include alphanumeric and punctuation characters. 1 to 128 in length"
 )
 UNTYPED = {"Message": "x", "MessageAttributes": {"Kind": {"StringValue": "x"}}}
-
-
-async def call_sns(world, action, **given):
-    request = form_request(urlencode(build_form(action, **given)).encode())
-    return parse_reply(action, await world.dispatcher.dispatch(request))
 
 
 def to_setting(name, value):

@@ -11,7 +11,7 @@ from urllib.parse import urlencode
 import pytest
 
 from cqs.api import operations
-from tests.protocol.test_fuzz import ARN, HOSTILE, INSERTED, check
+from tests.protocol.hostile import ARN, HOSTILE, INSERTED, check
 from tests.protocol.world import form_request, make_world
 from tests.support.engine import make_bench
 from tests.unit.api.sns_wire import build_form, parse_reply

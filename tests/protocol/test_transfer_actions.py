@@ -13,9 +13,8 @@ from cqs.message import Attribute
 from cqs.service import export_messages
 from cqs.service.message_rules import MessageInput
 from cqs.service.topics.recovery import to_kept
+from tests.protocol.extension_calls import STEP
 from tests.protocol.extension_world import peeked, refused, told, world_with
-
-STEP = {"ImportId": "i", "NewCheckpoint": "1", "Entries": [{"MessageBody": "a"}, {"MessageBody": "b"}]}
 
 
 async def list_pages(world, between=None, **members):

@@ -12,6 +12,7 @@ from cqs.api.http.connection import Connection
 from cqs.api.http.exchange import Exchange
 from cqs.api.http.limits import HttpLimits
 from cqs.api.http.memory_budget import UNCOUNTED_BYTES
+from tests.protocol.stalling import BOTH_LANES
 from tests.protocol.wire import POLL, PROBE, answer, wire
 from tests.protocol.world import ANSWER_S_MAX, ApiHarness, Door, json_request, make_world, until_waiting
 from tests.support.collector import collector_off, lives
@@ -20,7 +21,6 @@ from tests.support.waiting import eventually
 BODY_SIZE = 1_000_000
 BUFFER = 4_096
 TRANSPORT_HOLDS = 65_536
-BOTH_LANES = pytest.mark.parametrize("is_fast", [True, False])
 RECEIVE = wire(json_request("ReceiveMessage", b'{"QueueUrl":"/000000000000/orders","VisibilityTimeout":0}'))
 REQUESTS = 8
 """So many that their responses exceed the kernel's buffers of a connection."""

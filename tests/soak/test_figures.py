@@ -6,7 +6,7 @@ import pytest
 
 from benchmarks import chart
 from tests.drills.history import Call, History
-from tests.drills.test_verdict import Story
+from tests.drills.made_up import Story
 from tests.soak.figures import Sample, build_panels, describe_growth, find_growing_reads, find_silences
 from tests.soak.load import SoakLoad, SoakRun
 

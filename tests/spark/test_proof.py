@@ -10,7 +10,7 @@ import pytest
 from pyarrow import parquet
 
 from spark_jobs import proof
-from tests.integration.test_audit import LAST_LINE, NOTHING_STORED, ROOT
+from tests.integration.audits import LAST_LINE, NOTHING_STORED, ROOT
 from tests.spark.golden import Golden
 
 

@@ -9,33 +9,16 @@ from pathlib import Path
 
 import pytest
 
-from spark_jobs.audit import Audit
-from spark_jobs.checks.findings import EXAMPLES_MAX, Kind
+from spark_jobs.checks.findings import Kind
 from spark_jobs.checks.reconcile import Reconciled
 from spark_jobs.report.comparison import NoFigures, read_figures
 from spark_jobs.report.findings import MEANINGS, judge_kind
 from spark_jobs.report.page import write_report
 from spark_jobs.views import Differences, Load, Views
 from spark_jobs.workload import cqs_table
-from tests.spark.test_report import HOSTILE, Tags, found, summary, words
-from tests.spark.verdicts import decide, tally
+from tests.spark.reports import HOSTILE, Tags, example, summary, view, words
 
-AT_MS = 1_790_030_400_250
 LOAD = Load(cqs_table(50).scaled(2_000), 30_000, ["http://a"], 2_000, 5.0, 2_010, 6.0)
-
-
-def example(kind, index=0):
-    return {"kind": kind, "queue": "q", "address": f"s0-1#{index}", "at_ms": AT_MS, "amount": 1, "detail": ""}
-
-
-def view(kinds=None, *, has_gap=False, is_drained=True, store=None, **figures) -> Audit:
-    """An audit with so many findings of each kind, and the verdict that follows."""
-    base, kinds = found(has_gap=has_gap), dict(kinds or {})
-    rows = [example(kind, index) for kind, count in sorted(kinds.items()) for index in range(min(count, EXAMPLES_MAX))]
-    totals = replace(base.totals, duplicates=kinds.pop("duplicate", 0), found=kinds, **figures)
-    verdict = decide(totals, base.integrity, is_drained=is_drained, store=store)
-    base = replace(base, tallies=tally(totals, base.integrity, is_drained=is_drained))
-    return replace(base, totals=totals, verdict=verdict, store=store, tables=base.tables | {"findings": rows})
 
 
 def write(result, folder, **more):

@@ -11,7 +11,7 @@ from structlog.testing import capture_logs
 from cqs.errors import ConfigError
 from cqs.trigger import read_template, run_until_idle, running
 from tests.support.waiting import until
-from tests.trigger.test_urls import port, serve  # noqa: F401
+from tests.trigger.serving import port, serve  # noqa: F401
 
 TEMPLATE = """
 Transform: AWS::Serverless-2016-10-31

@@ -2,8 +2,6 @@
 
 import asyncio
 import json
-import socket
-from contextlib import asynccontextmanager
 
 import pytest
 from aiohttp import web
@@ -12,28 +10,11 @@ from structlog.testing import capture_logs
 from cqs.trigger import Mapping, running, source
 from cqs.trigger.functions import Unavailable
 from tests.support.waiting import until
+from tests.trigger.serving import port as port
+from tests.trigger.serving import serve
 
 pytestmark = pytest.mark.slow
 INVOKE = "/2015-03-31/functions/brew/invocations"
-
-
-@pytest.fixture
-def port():
-    """Bound, but it refuses connections until it is served."""
-    with socket.socket() as port:
-        port.bind(("127.0.0.1", 0))
-        yield port
-
-
-@asynccontextmanager
-async def serve(port, handler):
-    runner = web.ServerRunner(web.Server(handler), shutdown_timeout=0.01)
-    await runner.setup()
-    await web.SockSite(runner, port).start()
-    try:
-        yield
-    finally:
-        await runner.cleanup()
 
 
 def start(port, stopping=None, grace_s=60, path="/f", **options):

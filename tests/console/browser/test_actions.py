@@ -14,16 +14,12 @@ from playwright.sync_api import Page, expect
 
 from cqs.commands.endpoint import client_of
 from tests.console.browser.eye import Eye
+from tests.console.browser.flash import flash
 from tests.console.browser.world import ACCOUNT, client, make_queue, own, send
 from tests.sdk.server_process import ServerProcess
 from tests.support.needs import needs
 
 pytestmark = [needs("chromium"), pytest.mark.extended]
-
-
-def flash(page: Page) -> Any:
-    """Returns the page's message about what was done."""
-    return page.locator(".note[role=status], .note[role=alert]").first
 
 
 def test_a_queue_is_created_used_changed_purged_and_deleted(eye: Eye) -> None:

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.console.browser.eye import Eye
-from tests.console.browser.test_walk import list_paths
+from tests.console.browser.pages import list_paths
 from tests.console.browser.world import fill, own
 from tests.sdk.server_process import ServerProcess
 from tests.support.needs import needs

@@ -13,9 +13,9 @@ from playwright.sync_api import expect
 
 from cqs.store.cassandra import schema
 from tests.console.browser.eye import DESK, PHONE, Eye
-from tests.console.browser.test_actions import flash
+from tests.console.browser.flash import flash
 from tests.console.browser.world import make_queue, send
-from tests.integration.test_redis_servers import Cluster, name_of, running_cluster
+from tests.integration.redis_cluster import Cluster, name_of, running_cluster
 from tests.support.cassandra_server import Ring, options_of
 from tests.support.needs import needs
 

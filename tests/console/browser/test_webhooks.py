@@ -7,7 +7,7 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.console.browser.eye import NARROW
-from tests.console.browser.test_actions import flash
+from tests.console.browser.flash import flash
 from tests.console.browser.world import ACCOUNT, client
 from tests.support.needs import needs
 from tests.support.receiver import Receiver

@@ -11,8 +11,8 @@ import boto3
 from botocore.config import Config
 
 from tests.console.hostile import PLAIN_TEXTS
+from tests.drills.made_up import ROW
 from tests.drills.report import keep
-from tests.drills.test_report import ROW
 
 ACCOUNT = "000000000000"
 

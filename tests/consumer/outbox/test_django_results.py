@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.consumer.outbox.test_django_tasks import extend
+from tests.consumer.outbox.shop import extend
 from tests.support.needs import needs
 
 pytestmark = [

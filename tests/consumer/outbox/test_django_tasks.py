@@ -6,6 +6,7 @@ import pytest
 
 from tests.compat.server import HERE
 from tests.consumer.helpers import count_messages
+from tests.consumer.outbox.shop import extend
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.extended, pytest.mark.parametrize("engine", ["sqlite"], indirect=True)]
@@ -54,11 +55,6 @@ for name in ("", "x" * 129):
         own.using(queue_name=name).enqueue("refused")
     assert raised.typename.startswith("InvalidTask")
 """
-
-
-def extend(path, code):
-    with path.open("a") as file:
-        file.write(code)
 
 
 def test_each_choice_is_used_or_refused(cqs_server, client, start, tmp_path):

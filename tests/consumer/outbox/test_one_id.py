@@ -8,7 +8,7 @@ import pytest
 
 from cqs.consumer import get_current_job
 from tests.consumer.helpers import consuming, count_messages, receive
-from tests.consumer.outbox.test_outbox import shop  # noqa: F401
+from tests.consumer.outbox.shop import shop  # noqa: F401
 from tests.support.waiting import until
 
 # ruff: noqa: F811

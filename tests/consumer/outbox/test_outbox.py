@@ -9,53 +9,22 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 import sqlalchemy as sa
-from prometheus_client import CollectorRegistry
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session
 
-from cqs.consumer import App, PreparedJob
+from cqs.consumer import PreparedJob
 from cqs.consumer.outbox import relay as relaying
 from cqs.consumer.outbox.tables import read_clock_ms
-from cqs.consumer.sqlalchemy import SQLAlchemyOutbox, define_tables
+from cqs.consumer.sqlalchemy import define_tables
 from cqs.errors import ConfigError
 from tests.consumer.helpers import count_messages, receive
+from tests.consumer.outbox.shop import Shop
+from tests.consumer.outbox.shop import shop as shop
 from tests.support.waiting import until
 from tests.unit.sources import ROOT
 
 pytestmark = pytest.mark.slow
 DAY_MS = 86_400_000
-
-
-class Shop:
-    def __init__(self, engine):
-        self.engine, self.metadata, self.seen = engine, sa.MetaData(), []
-        self.outbox = SQLAlchemyOutbox(engine, self.metadata)
-        self.app = App(outbox=self.outbox)
-        (self.relay,) = self.app.hooks.services
-        self.note = self.app.task(name="note")(lambda text: self.seen.append(text))
-
-    def leave(self, *texts, **options):
-        """Commits jobs, as a process that then dies."""
-        self.outbox._databases.wake = lambda _: None
-        with self.engine.begin() as connection:
-            return [self.note.with_options(transaction=connection, **options).enqueue_sync(text) for text in texts]
-
-    def drain(self):
-        """Returns the outbox's age."""
-        self.relay.start(registry := CollectorRegistry())
-        while not self.relay.run_once():
-            pass
-        self.relay.stop()
-        return registry.get_sample_value("cqs_worker_outbox_age_seconds")
-
-
-@pytest.fixture
-def shop(engine, cqs_server, monkeypatch):
-    monkeypatch.setattr(relaying, "SEND_TIMEOUT_S", 60)
-    shop = Shop(engine)
-    shop.metadata.create_all(engine)
-    yield shop
-    shop.outbox._databases.finish(60)
 
 
 @pytest.mark.parametrize("connect", [Session, sa.Engine.connect])

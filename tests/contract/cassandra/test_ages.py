@@ -8,7 +8,7 @@ from cqs.store.cassandra import CassandraStore
 from tests.contract.cassandra.home import OnCassandra
 from tests.support.engine import make_bench
 from tests.support.needs import needs
-from tests.unit.node.test_ages import HOUR_MS, MINUTE_MS, send_many, watch
+from tests.unit.node.watching import HOUR_MS, MINUTE_MS, send_many, watch
 
 pytestmark = [needs("java", "mvn"), pytest.mark.slow, pytest.mark.extended]
 

@@ -19,7 +19,7 @@ from cqs.store.cassandra.low_water import TRAIL_MS
 from cqs.store.cassandra.statements import Statement
 from cqs.testing.clock import ManualClock
 from tests.contract.cassandra.home import CassandraHome, OnCassandra
-from tests.contract.cassandra.test_scan import Cassandra, make_scanner
+from tests.contract.cassandra.scans import Cassandra, make_scanner
 from tests.contract.store.home import Maker, described, held, lease_of
 from tests.support.needs import needs
 

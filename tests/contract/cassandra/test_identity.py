@@ -21,10 +21,9 @@ from cqs.store.identity import IdentityStore
 from cqs.testing.clock import ManualClock
 from tests.compat.server import HERE
 from tests.contract.cassandra.home import CassandraHome, LostAnswers
-from tests.support.needs import needs
-from tests.unit.store import test_identity as suite
-from tests.unit.store.cassandra import test_user_edits
-from tests.unit.store.test_identity import (
+from tests.contract.store.identity_suite import (
+    ACCOUNT,
+    ALICE,
     test_change_needs_the_version_below_it,
     test_change_of_a_dropped_user_does_not_hit_its_namesake,
     test_keys_go_with_their_user_and_no_others,
@@ -39,6 +38,8 @@ from tests.unit.store.test_identity import (
     test_what_was_saved_is_read_back_whole,
     test_write_for_one_account_does_not_reach_the_users_of_another,
 )
+from tests.support.needs import needs
+from tests.unit.store.cassandra.user_edits import PartedUsersContract
 
 __all__ = [
     "test_change_needs_the_version_below_it",
@@ -73,7 +74,7 @@ def store(node: CassandraStore, monkeypatch: pytest.MonkeyPatch) -> IdentityStor
     return CassandraIdentities(node.session)
 
 
-class TestPartedUsers(test_user_edits.TestPartedUsers):
+class TestPartedUsers(PartedUsersContract):
     @pytest.fixture
     def session(self, node):
         return node.session
@@ -81,9 +82,9 @@ class TestPartedUsers(test_user_edits.TestPartedUsers):
 
 async def test_changes_are_made_once_though_answers_are_lost(node: CassandraStore, store: IdentityStore) -> None:
     lost = LostAnswers(node)
-    renamed = msgspec.structs.replace(suite.ACCOUNT, name="renamed", version=1)
+    renamed = msgspec.structs.replace(ACCOUNT, name="renamed", version=1)
 
-    for change in (store.save_account(suite.ACCOUNT), store.save_user(suite.ALICE), store.save_account(renamed)):
+    for change in (store.save_account(ACCOUNT), store.save_user(ALICE), store.save_account(renamed)):
         lost.decisions = 1
         assert await change
     lost.decisions = 1
@@ -99,7 +100,7 @@ async def test_a_read_that_fails_after_a_lost_answer_leaves_the_outcome_unknown(
     LostAnswers(node).decisions = 1
 
     with patch.object(store, "identities_version", side_effect=[0, StoreUnavailable()]), pytest.raises(OutcomeUnknown):
-        await store.save_account(suite.ACCOUNT)
+        await store.save_account(ACCOUNT)
 
 
 async def test_a_sealing_key_that_the_writer_has_not_seen_is_kept(node, store):

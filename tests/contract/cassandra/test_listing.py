@@ -9,7 +9,7 @@ from cqs.store.cassandra.global_store import CassandraGlobalStore
 from cqs.store.cassandra.low_water import TRAIL_MS
 from cqs.store.cassandra.messages import _insert
 from tests.contract.cassandra.home import OnCassandra
-from tests.contract.cassandra.test_low_water import fill_with_tombstones
+from tests.contract.cassandra.scans import fill_with_tombstones
 from tests.contract.store.home import held
 from tests.support.engine import make_engine
 from tests.support.needs import needs

@@ -18,24 +18,13 @@ from cqs.store.cassandra.low_water import ADVANCE_AFTER, LATE_KEPT_MS, RELOAD_MS
 from cqs.store.cassandra.tombstones import choose_sample
 from cqs.testing.clock import ManualClock
 from tests.contract.cassandra.home import CassandraHome, OnCassandra, ask
+from tests.contract.cassandra.scans import fill_with_tombstones
 from tests.contract.store.home import Maker, addresses_of, described, find_oldest, held, moved
 from tests.support.needs import needs
 
 pytestmark = [needs("java", "mvn"), pytest.mark.slow]
 
 HOUR_MS = 3_600_000
-TOMBSTONES = 5_000
-"""More than twice the tombstone failure threshold of the test's node."""
-
-
-async def fill_with_tombstones(store: CassandraStore, queue: Queue, make: Maker, clock: ManualClock) -> None:
-    """Creates TOMBSTONES tombstones of messages that were sent within a few seconds."""
-    for _ in range(10):
-        messages = make.messages(TOMBSTONES // 10)
-        await store.append(queue, messages)
-        await store.delete(queue, addresses_of(messages))
-        clock.advance_ms(300)
-    await store.swept()
 
 
 class TestExpired(OnCassandra):

@@ -21,8 +21,8 @@ from cqs.store.cassandra.statements import Write
 from cqs.testing.clock import ManualClock
 from tests.contract.cassandra.home import CassandraHome, OnCassandra, OnTwoNodes, ask
 from tests.contract.store.home import WINDOW_MS, Maker, purged
+from tests.contract.store.identity_suite import ACCOUNT
 from tests.support.needs import needs
-from tests.unit.store.test_identity import ACCOUNT
 
 pytestmark = [needs("java", "mvn"), pytest.mark.slow]
 

@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
-from datetime import datetime
 from itertools import accumulate, product
-from typing import Any, cast
+from typing import Any
 from unittest.mock import patch
 
 import pytest
@@ -18,78 +16,15 @@ from cqs.errors import StoreUnavailable
 from cqs.queue import Queue
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.addresses import at_of_ms, join_address
-from cqs.store.cassandra.clock import EarlierClock
-from cqs.store.cassandra.deep_scan import FULL_MINUTES, MINUTE_MS, DeepScans
+from cqs.store.cassandra.deep_scan import FULL_MINUTES, MINUTE_MS
 from cqs.store.cassandra.driver.connect import PLAIN
-from cqs.store.cassandra.driver.errors import TooMuchToRead
-from cqs.store.cassandra.driver.scheduler import Scheduler
-from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.leases import Leases
-from cqs.store.cassandra.low_water import LowWaterMarks
-from cqs.store.cassandra.messages import Messages
-from cqs.store.cassandra.options import Options
 from cqs.store.cassandra.range_read import RangeRead
-from cqs.store.cassandra.rescans import Rescans
-from cqs.store.cassandra.scan import SCAN_AT_ONCE, Scanner
+from cqs.store.cassandra.scan import SCAN_AT_ONCE
 from cqs.store.cassandra.statements import Statement
-from cqs.store.cassandra.tombstones import Tombstones
 from cqs.store.cassandra.write_batcher import WriteBatcher
 from cqs.testing.clock import ManualClock
-
-ROWS = 100
-
-
-class Cassandra:
-    """A fake session with messages by row, sent at these times (ms). `late`: addresses in a row below its mark."""
-
-    datacenter = "dc1"
-
-    def __init__(self, messages: dict[int, list[int]], late: Sequence[tuple[int, int]] = ()) -> None:
-        self.messages = {row: sorted(map(at_of_ms, times)) for row, times in messages.items()}
-        self.late = [(row, at_of_ms(ms), 0) for row, ms in late]
-        self.asked: Counter[Statement] = Counter()
-        self.unreadable: set[int] = set()
-        self.started_at = 0
-        """Where the last query for occupied rows began."""
-        self.now = datetime(2100, 1, 1)
-        self.scheduler = Scheduler()
-
-    async def read(self, statement: Statement, values: Sequence[Any], profile: str = PLAIN) -> list[tuple[Any, ...]]:
-        self.asked[statement] += 1
-        if statement is cql.READ_NOW:
-            return [(self.now,)]
-        if statement is cql.OCCUPIED_ROWS:
-            _, rows, start_at, end_at = values
-            self.started_at = start_at
-            if self.unreadable.intersection(rows):
-                raise TooMuchToRead("tombstones")
-            found = {row: [at for at in self.messages.get(row, ()) if start_at <= at < end_at] for row in rows}
-            return [(row, ats[0], None) for row, ats in found.items() if ats]
-        if statement is cql.SCAN_MESSAGES:
-            _, row, at, _, before, limit = values
-            found = [one for one in self.messages.get(row, ()) if at < one < before]
-            return [(one, 0, None, None, None, None) for one in found[:limit]]
-        if statement is cql.FIND_STORED:
-            _, row, places = values
-            return [
-                (at, 0, None, None, None, None) for at, tail in places if not tail and at in self.messages.get(row, ())
-            ]
-        return []
-
-    async def all(self, statement: Statement, values: Sequence[Any] = ()) -> list[tuple[Any, ...]]:
-        return self.late if statement is cql.READ_LATE else []
-
-    async def write(self, writes: Sequence[Any], since_s: float = 0.0) -> None:
-        self.asked.update(write.statement for write in writes)
-
-
-def make_scanner(cassandra: Cassandra, clock: ManualClock) -> Scanner:
-    session = cast(Session, cassandra)
-    time, tombstones = EarlierClock(session, clock), Tombstones(session, clock, Options())
-    marks = LowWaterMarks(session, clock, time, tombstones)
-    messages = Messages(session, WriteBatcher(session.write, session.scheduler), marks, clock)
-    deep = DeepScans(session, time, tombstones, Rescans(clock), ROWS)
-    return Scanner(session, messages, marks, tombstones, deep, clock, ROWS)
+from tests.contract.cassandra.scans import ROWS, Cassandra, make_scanner
 
 
 def scanner(cassandra: Cassandra, clock: ManualClock, *, is_deep: bool) -> Callable[[], Awaitable[list[int]]]:

@@ -14,8 +14,8 @@ from cqs.store.postgres import connection, election
 from cqs.store.postgres.checks import check_postgres
 from cqs.store.postgres.errors import DiskFull, Fenced
 from cqs.store.postgres.store import PostgresStore
-from cqs.store.postgres.term import Term
 from cqs.util import failures
+from tests.contract.postgres.suite import rehearse
 from tests.contract.store.home import WINDOW_MS, addresses_of, held, lease_of, moved, purged
 from tests.support.needs import needs
 from tests.support.proxy import End, Proxy
@@ -347,14 +347,6 @@ async def test_a_locked_table_fails_writes_and_is_named_but_ends_no_term(home, m
         assert (found.level, f"process {migration.info.backend_pid} holds" in found.text) == ("error", True)
 
     await store.append(queue, make.messages(1))
-
-
-async def rehearse(home, address=None):
-    store = PostgresStore(home.locate(address), Term(0), home.clock)
-    try:
-        await store.rehearse()
-    finally:
-        await store.close()
 
 
 def add_user(home):

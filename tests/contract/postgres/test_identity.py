@@ -3,8 +3,7 @@
 import pytest
 
 from cqs.store.postgres.identity import PostgresIdentities
-from tests.support.needs import needs
-from tests.unit.store.test_identity import (
+from tests.contract.store.identity_suite import (
     test_change_needs_the_version_below_it,
     test_change_of_a_dropped_user_does_not_hit_its_namesake,
     test_keys_go_with_their_user_and_no_others,
@@ -19,6 +18,7 @@ from tests.unit.store.test_identity import (
     test_what_was_saved_is_read_back_whole,
     test_write_for_one_account_does_not_reach_the_users_of_another,
 )
+from tests.support.needs import needs
 
 __all__ = [
     "test_change_needs_the_version_below_it",

@@ -11,7 +11,7 @@ from cqs.store.postgres.identity import PostgresIdentities
 from cqs.store.postgres.records import Record
 from deploy.pair.postgres import ReplicatedPostgres
 from tests.contract.postgres.home import PostgresHome
-from tests.contract.postgres.test_election import rehearse
+from tests.contract.postgres.suite import rehearse
 from tests.contract.store.home import WINDOW_MS, held, lease_of, moved, purged
 from tests.support.needs import needs
 from tests.support.pgbouncer import PROGRAM, PgBouncer

@@ -6,7 +6,7 @@ from cqs.clock import SystemClock
 from cqs.store.postgres import maintenance
 from cqs.store.postgres.checks import check_postgres
 from cqs.util import failures
-from tests.contract.postgres.test_store import until_rows
+from tests.contract.postgres.suite import until_rows
 from tests.contract.store.home import WINDOW_MS, purged
 from tests.support.needs import needs
 from tests.support.waiting import until

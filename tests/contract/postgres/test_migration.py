@@ -9,7 +9,7 @@ from cqs.clock import SystemClock
 from cqs.errors import OutcomeUnknown
 from cqs.store.postgres import checks, schema
 from cqs.store.postgres.store import PostgresStore
-from tests.contract.postgres.test_election import rehearse
+from tests.contract.postgres.suite import rehearse
 from tests.contract.store.retries_suite import attempt, serve
 from tests.support.needs import needs
 

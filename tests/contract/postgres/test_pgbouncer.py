@@ -11,8 +11,8 @@ from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.store.postgres.checks import check_postgres
 from cqs.store.postgres.errors import Fenced
 from cqs.util.finding import Level
-from tests.contract.postgres import test_store
 from tests.contract.postgres.home import PostgresHome
+from tests.contract.postgres.suite import PostgresContract
 from tests.contract.store.home import held
 from tests.support.needs import needs
 from tests.support.pgbouncer import PROGRAM, PgBouncer
@@ -43,7 +43,7 @@ async def home(postgres, clock, pooler):
 
 
 @pytest.mark.extended
-class TestPooledStore(test_store.TestPostgresStore):
+class TestPooledStore(PostgresContract):
     pass
 
 

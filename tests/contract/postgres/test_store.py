@@ -3,35 +3,15 @@
 import asyncio
 
 from cqs.store.postgres import store as store_module
-from tests.contract.store.catalog_suite import CatalogContract
-from tests.contract.store.census_suite import CensusContract
-from tests.contract.store.dedup_suite import LocalClaimContract
+from tests.contract.postgres.suite import PostgresContract, until_rows
 from tests.contract.store.home import WINDOW_MS, addresses_of, held, purged
-from tests.contract.store.leases_suite import LeaseContract, MoveContract
-from tests.contract.store.shards_suite import ShardContract
-from tests.contract.store.suite import StoreContract
-from tests.contract.store.topics_suite import TopicContract
 from tests.support.needs import needs
-from tests.support.waiting import until
 
 pytestmark = needs("pg_ctlcluster")
 
 
-class TestPostgresStore(
-    StoreContract,
-    LeaseContract,
-    MoveContract,
-    LocalClaimContract,
-    CatalogContract,
-    ShardContract,
-    CensusContract,
-    TopicContract,
-):
+class TestPostgresStore(PostgresContract):
     pass
-
-
-async def until_rows(home, table, count):
-    await until(lambda: home.ask(f"SELECT count(*) FROM {table}") == [(count,)], pause_s=0.02)
 
 
 async def test_the_rows_of_a_purged_and_of_a_deleted_queue_go(home, make):

@@ -8,7 +8,7 @@ from cqs.testing.clock import ManualClock
 from tests.contract.cache.attempts import attempt
 from tests.contract.cache.bench import of
 from tests.contract.redis.world import SHARD, admin_of, bench_on, cache_on
-from tests.protocol.test_repeated_receives import RepeatRules
+from tests.protocol.repeat_suite import RepeatRules
 from tests.support.cluster import Town
 from tests.support.needs import needs
 from tests.support.redis_server import server_at

@@ -21,8 +21,8 @@ from tests.contract.cache.pops import drop, register
 from tests.contract.cache.stale import StaleRules
 from tests.contract.cache.suite import CacheContract
 from tests.contract.redis.address import fill, node, reconnect, residency, server_of
-from tests.contract.redis.test_paused_node import Still
-from tests.contract.redis.test_sharing import list_who_sees_it, set_timer
+from tests.contract.redis.misconfigured import flood
+from tests.contract.redis.timers import Still, list_who_sees_it, set_timer
 from tests.contract.redis.world import FIFO, admin_of, bench_on, cache_on
 from tests.support.cluster import Town
 from tests.support.needs import needs
@@ -50,14 +50,6 @@ async def fifo(own, admin):
     clock = ManualClock()
     async with cache_on(server_at(own, look_s=3_600), clock) as cache:
         yield bench_on(cache, clock, FIFO)
-
-
-def flood(admin):
-    """Writes twice the server's memory as another application's cache."""
-    before = admin.info()["evicted_keys"]
-    for number in range(320):
-        admin.set(f"page:{before}:{number}", bytes(100_000), ex=86_400)
-    assert admin.info()["evicted_keys"] > before
 
 
 def evict_all(admin):

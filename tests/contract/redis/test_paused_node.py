@@ -8,25 +8,13 @@ import pytest
 import redis
 
 from cqs.cache.interface import Residency
-from cqs.cache.redis.cache import RedisCache
 from cqs.cache.redis.incarnation import KEPT_MS, SEEN_MS
-from tests.contract.redis.address import fill, node, point, reconnect, residency, server_of
+from tests.contract.redis.address import fill, node, point, reconnect, residency
+from tests.contract.redis.timers import Still
 from tests.support.needs import needs
 from tests.support.redis_server import RedisProcess
 
 pytestmark = needs("redis-server")
-
-
-class Still:
-    """A node that is paused for as long as the test says, and its clock."""
-
-    def __init__(self, cache: RedisCache) -> None:
-        self._now_s = 0.0
-        server_of(cache)._life.__dict__["_now_s"] = lambda: self._now_s
-        server_of(cache)._life.__dict__["_ticked_s"] = 0.0
-
-    def stand(self, s: float) -> None:
-        self._now_s += s
 
 
 @pytest.mark.parametrize(("still_s", "expected"), [(4.0, Residency.READY), (5.0, Residency.ABSENT)])

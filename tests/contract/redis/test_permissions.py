@@ -7,21 +7,13 @@ import pytest
 from cqs.doctor.redis_checks import ACL_RULES
 from cqs.service import delete
 from cqs.sharding.shard import shard_of
+from tests.contract.redis.misconfigured import allowing, problems_of
 from tests.support.cluster import Town
-from tests.support.engine import Bench, ended
+from tests.support.engine import ended
 from tests.support.needs import needs
 from tests.support.redis_server import RedisProcess
 
 pytestmark = needs("redis-server")
-
-
-def allowing(rules: str) -> tuple[str, ...]:
-    return ("--user", "default", "reset", "on", "nopass", *rules.split())
-
-
-async def problems_of(node: Bench) -> tuple[str, ...]:
-    (report,) = (await node.router.read_reports()).values()
-    return report.problems
 
 
 @pytest.mark.parametrize("name", ["orders", "orders.fifo"])

@@ -7,8 +7,8 @@ import pytest
 from cqs.cache.redis import keys
 from cqs.cache.redis.probe import probe_scripts
 from cqs.sharding.shard import shard_of
-from tests.contract.redis.test_health_checks import drained, in_order, server_of, told
-from tests.contract.redis.test_permissions import allowing, problems_of
+from tests.contract.redis.health import drained, in_order, server_of, told
+from tests.contract.redis.misconfigured import allowing, problems_of
 from tests.contract.redis.world import admin_of
 from tests.support.cluster import Town
 from tests.support.needs import needs

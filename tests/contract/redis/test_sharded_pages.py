@@ -10,7 +10,7 @@ from cqs.service.send import MessageInput, send
 from tests.support.cluster import Town
 from tests.support.engine import ACCOUNT
 from tests.support.needs import needs
-from tests.unit.service.shards.test_shards import key_on
+from tests.support.shards import key_on
 
 pytestmark = [needs("redis-server"), pytest.mark.slow]
 

@@ -26,8 +26,8 @@ from tests.support.cluster import Town
 from tests.support.engine import PATIENCE_S, FailingCache, ended
 from tests.support.needs import needs
 from tests.support.redis_server import RedisProcess
+from tests.support.shards import HIGH_THROUGHPUT, key_on
 from tests.support.waiting import until
-from tests.unit.service.shards.test_shards import HIGH_THROUGHPUT, key_on
 
 pytestmark = needs("redis-server")
 

@@ -2,22 +2,11 @@
 
 import redis
 
-from cqs.cache.interface import Entry, TakeRequest
-from cqs.clock import SystemClock
-from tests.contract.redis.address import SHARD, fill, node, reconnect
+from tests.contract.redis.address import node, reconnect
+from tests.contract.redis.timers import list_who_sees_it, set_timer
 from tests.support.needs import needs
 
 pytestmark = needs("redis-server")
-
-
-async def set_timer(cache):
-    await fill(cache)
-    await cache.put(SHARD, [Entry(address=1, sent_ms=SystemClock().now_ms())])
-    await cache.take(SHARD, TakeRequest(count_max=1, visibility_ms=600_000, retention_ms=3_600_000))
-
-
-async def list_who_sees_it(*caches):
-    return [await cache.vesting_wait_ms() is not None for cache in caches]
 
 
 async def test_the_first_installation_shares_its_timers_only_with_older_nodes(address):

@@ -14,17 +14,10 @@ from cqs.store import rows
 from cqs.store.damage import Damaged
 from cqs.store.sqlite import health
 from cqs.store.sqlite.schema import PAGE_BYTES
+from tests.contract.sqlite.damage import BLOCK, zero
 from tests.contract.sqlite.home import SqliteHome
 from tests.contract.store.home import addresses_of, held
-from tests.unit.commands.test_backup import run
-
-BLOCK = 4_096
-
-
-def zero(file, offset):
-    with file.open("r+b") as opened:
-        opened.seek(offset)
-        opened.write(bytes(BLOCK))
+from tests.unit.commands.running import run
 
 
 def read_intact(file):

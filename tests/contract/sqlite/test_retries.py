@@ -6,8 +6,8 @@ import pytest
 
 from cqs.errors import OutcomeUnknown
 from cqs.store.sqlite.schema import PAGE_BYTES
+from tests.contract.sqlite.damage import zero
 from tests.contract.sqlite.home import BrokenConnection, SqliteHome
-from tests.contract.sqlite.test_damage import zero
 from tests.contract.store.retries_suite import DurableRetryContract, attempt, serve
 
 

@@ -10,7 +10,7 @@ from cqs.node import shard_census
 from cqs.store.cassandra import CassandraStore
 from cqs.store.scans import StoreScans
 from tests.support.engine import make_bench
-from tests.unit.node.test_census import Journal, Watch
+from tests.unit.node.census import Journal, Watch
 
 
 class CensusContract:

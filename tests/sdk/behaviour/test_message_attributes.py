@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import hashlib
 from collections.abc import Callable
 from typing import Any
 
 import pytest
 
 from tests.sdk.behaviour.talk import receive, receive_one, refused, send
+from tests.sdk.digests import digest
 
 pytestmark = pytest.mark.slow
 
@@ -27,19 +27,6 @@ SAMPLE: dict[str, dict[str, Any]] = {
 
 def string(value: str) -> dict[str, str]:
     return {"DataType": "String", "StringValue": value}
-
-
-def digest(attributes: dict[str, dict[str, Any]]) -> str:
-    """Computes the digest in AWS's layout; deliberately an independent implementation."""
-    layout = b""
-    for name in sorted(attributes):
-        data_type = attributes[name]["DataType"]
-        is_binary = data_type.startswith("Binary")
-        value = attributes[name]["BinaryValue"] if is_binary else attributes[name]["StringValue"].encode()
-        for part in (name.encode(), data_type.encode()):
-            layout += len(part).to_bytes(4, "big") + part
-        layout += (b"\x02" if is_binary else b"\x01") + len(value).to_bytes(4, "big") + value
-    return hashlib.md5(layout).hexdigest()
 
 
 def test_attributes_come_back_as_sent_with_the_digest_clients_check(sqs: Any, new_queue: NewQueue) -> None:

@@ -3,51 +3,25 @@
 from __future__ import annotations
 
 import os
-import signal
 import subprocess
 from collections import Counter
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from tests.sdk.clients.celery_workers import _HERE, LATE, TASKS, workers
 from tests.sdk.interpreters import celery_python
 from tests.sdk.server_process import ServerProcess
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.extended
 
-TASKS, LATE = "celery-tasks", "celery-late"
 COUNT = 200
 ETA_S = 5
 LATE_VISIBILITY_S = 2
 DONE_S_MAX = 90
-_HERE = Path(__file__).parent
-
-
-@contextmanager
-def workers(python: Path, environment: dict[str, str], folder: Path) -> Iterator[None]:
-    """Runs two workers, with their log files in `folder`."""
-    words = ["-A", "celery_app", "worker", "-Q", f"{TASKS},{LATE}", "--pool=threads", "--concurrency=4"]
-    words += ["--without-gossip", "--without-mingle", "--without-heartbeat", "--loglevel=info"]
-    started = []
-    for name in ("one", "two"):
-        with (folder / f"{name}.log").open("wb") as log:
-            command = [str(python), "-m", "celery", *words, "-n", name]
-            started.append(subprocess.Popen(command, cwd=_HERE, env=environment, stdout=log, stderr=log))
-    try:
-        yield
-    finally:
-        for worker in started:
-            worker.send_signal(signal.SIGTERM)
-        for worker in started:
-            try:
-                worker.wait(60)
-            except subprocess.TimeoutExpired:
-                worker.kill()
-                worker.wait()
 
 
 def in_queues(sqs: Any) -> int:

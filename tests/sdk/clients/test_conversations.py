@@ -15,7 +15,7 @@ import pytest
 from cqs.errors import SignatureDoesNotMatch
 from tests.integration.process import ROOT, Served
 from tests.integration.signed import CLOCK_AHEAD, KEYS, OURS, signed_server
-from tests.sdk.behaviour.test_message_attributes import digest
+from tests.sdk.digests import digest
 from tests.sdk.toolchains import JAVA_PROGRAM, go_program, java_classes, node_folder, pointed_at
 from tests.support.needs import needs
 

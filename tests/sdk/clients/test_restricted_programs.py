@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.compat.server import ROOT, Server, wait_until
-from tests.sdk.clients.test_celery import workers
+from tests.sdk.clients.celery_workers import workers
 from tests.sdk.interpreters import celery_python
 
 pytestmark = pytest.mark.extended

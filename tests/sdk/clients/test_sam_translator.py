@@ -14,7 +14,7 @@ from cqs.config import load
 from cqs.config.cloudformation.mappings import read_mappings
 from cqs.config.cloudformation.template import Stack, Template
 from tests.sdk import toolchains
-from tests.unit.config.test_templates import TEMPLATES, summarize
+from tests.unit.config.sample_templates import TEMPLATES, summarize
 
 pytestmark = pytest.mark.extended
 

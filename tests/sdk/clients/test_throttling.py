@@ -12,7 +12,7 @@ import pytest
 from cqs.api.dispatch import RateLimiter
 from cqs.client import AsyncClient
 from tests.protocol.world import STANDARD, make_world
-from tests.sdk.examples.test_examples import EXAMPLES, RUN_S_MAX, TEAS
+from tests.sdk.examples.programs import EXAMPLES, RUN_S_MAX, TEAS
 from tests.sdk.interpreters import query_python
 from tests.sdk.toolchains import JAVA_PROGRAM, go_program, java_class_path, node_folder, pointed_at
 from tests.support.needs import needs

@@ -15,6 +15,7 @@ from typing import Any
 import pytest
 
 from tests.integration.process import serving
+from tests.sdk.examples.programs import EXAMPLES, RUN_S_MAX, TEAS
 from tests.sdk.interpreters import celery_python
 from tests.sdk.server_process import ServerProcess
 from tests.sdk.toolchains import JAVA_PROGRAM, ROOT, go_program, java_class_path, node_folder, pointed_at
@@ -23,12 +24,9 @@ from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
-EXAMPLES = ROOT / "examples"
-RUN_S_MAX = 120
 LINES_MAX = 60
 TEN = "abcdefghij"
 """Messages for ten seconds of work: a slow machine tells the worker to stop later, but before the last."""
-TEAS = ["Assam: 1", "Ceylon: 2", "Darjeeling: 3", "coffees: The specified queue does not exist."]
 
 
 def ran(server: ServerProcess, *command: object) -> list[str]:

@@ -10,8 +10,8 @@ from cqs.journal.reader import decode_events
 from cqs.journal.uploading import upload_pending
 from cqs.testing.clock import ManualClock
 from spark_jobs.journal.archive import find_first_hour_ms, read_file
-from tests.compat.test_interface import read_list
-from tests.compat.test_stored_data import restrict
+from tests.compat.interface_lists import read_list
+from tests.compat.stored_suite import restrict
 from tests.compat.upload_sample import copy_uploads, run_stream
 
 pytestmark = pytest.mark.parametrize(

@@ -31,7 +31,7 @@ from spark_jobs.stores.live import (
     snapshot_store,
 )
 from tests.spark.golden import Golden, store_rows
-from tests.spark.journal.test_integrity import summary
+from tests.spark.journal.summaries import summary
 
 WINDOW = Window(since_ms=1_000, until_ms=2_000, needed_ms=2_500)
 DAY_MS = 86_400_000

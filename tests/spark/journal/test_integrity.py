@@ -6,28 +6,7 @@ import random
 from dataclasses import asdict, replace
 
 from spark_jobs.journal.integrity import FileSummary, GapKind, Integrity, check_integrity, condense, select_unread
-
-
-def summary(
-    first: int, last: int, *, closed: bool = True, ends: bool = True, path: str = "", incarnation: str = "i"
-) -> FileSummary:
-    return FileSummary(
-        path=path or f"{incarnation}-{first}",
-        node="n",
-        incarnation=incarnation,
-        lines=last - first + 1,
-        first=first,
-        last=last,
-        number_sum=sum(range(first, last + 1)),
-        checksum=99,
-        closed_lines=last - first if closed else None,
-        closed_checksum=99 if closed else None,
-        is_last=closed and ends,
-        first_ms=first * 10,
-        last_ms=last * 10,
-        begun_ms=first * 10,
-        told_ms=last * 10,
-    )
+from tests.spark.journal.summaries import summary
 
 
 def kinds(integrity: Integrity) -> list[tuple[GapKind, int | None]]:

@@ -19,7 +19,7 @@ from spark_jobs.audit import Audit, Rules, audit
 from spark_jobs.checks.verdict import State
 from spark_jobs.journal.integrity import GapKind
 from spark_jobs.stores.sqlite import read_sqlite
-from tests.integration.test_journal_recorder import recorders_of
+from tests.integration.journals import recorders_of
 from tests.sdk.server_process import ServerProcess
 from tests.spark.sqs import Sqs
 from tests.support.processes import is_stopped, runs

@@ -10,9 +10,9 @@ import pytest
 from cqs.audit.runs import Run, decode_runs, encode_runs
 from spark_jobs.journal.integrity import FileSummary, GapKind, check_integrity, condense, find_last_stop_ms
 from spark_jobs.journal.reader import read_journal
-from tests.integration.test_journal_process import play
+from tests.integration.journals import play
 from tests.sdk.server_process import ServerProcess
-from tests.spark.journal.test_integrity import summary
+from tests.spark.journal.summaries import summary
 
 
 def run(name, began_ms, ended_ms=0, **more):

@@ -25,9 +25,9 @@ from cqs.journal.archive import open_archive
 from spark_jobs import proof
 from spark_jobs.journal.reader import read_journal
 from spark_jobs.replay.recording import Selection, read_recording
+from tests.integration.buckets import minio, s3  # noqa: F401 (fixtures)
+from tests.integration.pair import postgres, settings, start  # noqa: F401 (fixtures)
 from tests.integration.process import ROOT, serving
-from tests.integration.test_buckets import minio, s3  # noqa: F401 (fixtures)
-from tests.integration.test_pair import postgres, settings, start  # noqa: F401 (fixtures)
 from tests.sdk.server_process import ServerProcess
 from tests.spark.sqs import Sqs
 from tests.support.needs import needs

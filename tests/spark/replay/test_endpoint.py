@@ -17,8 +17,8 @@ from spark_jobs.replay.plan import Replay
 from spark_jobs.replay.protocol import Access, read_access
 from spark_jobs.workload import Workload
 from tests.sdk.server_process import ServerProcess
+from tests.spark.replay.playing import play
 from tests.spark.replay.stranger import refuse, respond, serve
-from tests.spark.replay.test_recorded import play
 
 
 @pytest.fixture(autouse=True)

@@ -1,7 +1,6 @@
 """One task of a recorded replay against a real server, its scripts and its judgement; without Spark."""
 
 from collections import Counter
-from contextlib import closing
 
 import msgspec
 import pytest
@@ -9,15 +8,15 @@ import pytest
 from cqs.events import Definition
 from spark_jobs.clients.performance import CallCount, Latency, Pace, Performance, judge_pace, measure_buckets
 from spark_jobs.journal.integrity import Gap, GapKind
-from spark_jobs.replay.driver import prepare, run_task
+from spark_jobs.replay.driver import prepare
 from spark_jobs.replay.fidelity import compare_calls
 from spark_jobs.replay.notes import Note
 from spark_jobs.replay.plan import Call, Copy, Entry, Plan, QueuePlan, Replay, TopicPlan
-from spark_jobs.replay.progress import Coordinator
 from spark_jobs.replay.protocol import Access
 from spark_jobs.replay.recording import count_gaps
 from spark_jobs.replay.script import Event, build_attempts
 from tests.sdk.server_process import ServerProcess
+from tests.spark.replay.playing import play
 
 FAILED = [Event(0, "received", 30_000), Event(40, "hidden", 40)]
 TIMED_OUT = [Event(50, "received", 30_050)]
@@ -40,11 +39,6 @@ MOVED = [Event(60, "moved", 0)]
 )
 def test_events_become_attempts(events, receives_max, speed, attempts):
     assert build_attempts(events, 30_000, receives_max, speed) == attempts
-
-
-def play(replay, calls):
-    with closing(Coordinator(1, print)) as coordinator:
-        return [one for batch in run_task(replay, 0, 1, [calls], coordinator.address) for one in batch]
 
 
 @pytest.mark.slow

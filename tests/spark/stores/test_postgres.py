@@ -28,7 +28,7 @@ from tests.contract.postgres.home import PostgresHome
 from tests.integration.process import serving
 from tests.spark import planted
 from tests.spark.sqs import Sqs
-from tests.spark.stores.test_reconcile import SEED, audited, check
+from tests.spark.stores.reconciling import SEED, audited, check
 from tests.support.needs import needs
 from tests.support.patching import replace_in
 from tests.support.postgres_server import create_database, run_postgres

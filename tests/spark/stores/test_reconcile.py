@@ -6,19 +6,16 @@ from __future__ import annotations
 import asyncio
 import random
 import sqlite3
-from collections import Counter
 from contextlib import closing
 from pathlib import Path
 
 import pytest
-from pyspark.sql import DataFrame, SparkSession
+from pyspark.sql import SparkSession
 from pyspark.sql import functions as F
 
 from cqs import ids
 from cqs.store.cassandra.addresses import split_address
 from spark_jobs.__main__ import _arguments
-from spark_jobs.audit import Audit, Rules, audit
-from spark_jobs.checks.verdict import State
 from spark_jobs.common.errors import NoStore
 from spark_jobs.stores.cassandra import Keyspace, address_text, read_cassandra
 from spark_jobs.stores.cassandra_slices import read_in_slices
@@ -28,27 +25,10 @@ from tests.contract.cassandra.home import ask, make_keyspace
 from tests.spark import planted
 from tests.spark.planted import InCassandra, InSqlite
 from tests.spark.stores.keyspaces import log_in, log_in_unguarded
+from tests.spark.stores.reconciling import SEED, audited, check
 from tests.support import cassandra_server
 from tests.support.cassandra_server import options_of
 from tests.support.needs import needs
-
-SEED = 7
-
-
-def audited(spark: SparkSession, folder: Path, stored: DataFrame) -> Audit:
-    return audit(spark, [str(folder / "journal")], str(folder / "audit"), Rules(has_all_nodes=True), stored)
-
-
-def check(found: Audit) -> None:
-    store = found.store
-    assert store is not None
-    assert (store.stored, store.lost, store.orphans) == (planted.STORED, planted.LOST, planted.ORPHANS)
-    assert (store.still_stored, store.corrupted) == (planted.REVIVED, planted.CORRUPTED)
-    assert found.verdict.state is State.VIOLATED
-    assert found.verdict.lost == planted.LOST
-    kinds = Counter(row["kind"] for row in found.tables["findings"])
-    assert kinds["lost"] == planted.LOST
-    assert kinds["ended but still stored"] == planted.REVIVED
 
 
 def test_faults_in_sqlite_are_found(spark: SparkSession, tmp_path: Path) -> None:

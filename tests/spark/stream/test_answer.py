@@ -17,10 +17,10 @@ from spark_jobs.stream.checkpoint import VERSION, StateDirectory
 from spark_jobs.stream.runner import Options, Stream
 from tests.spark.at_random import QUEUES, AtRandom
 from tests.spark.running import Running
-from tests.unit.deploy.test_monitoring import AUDITED
+from tests.spark.stream.servers import GUIDE
+from tests.unit.deploy.monitoring import AUDITED
 
 HOUR_S = 3_600
-GUIDE = Path(__file__).parents[3] / "docs/guides/audit.md"
 
 
 @pytest.fixture

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.spark.stream.test_loss import DELAY_MS, Servers, ids, listed
+from tests.spark.stream.servers import DELAY_MS, Servers, ids, listed
 
 
 @pytest.mark.extended

@@ -5,7 +5,7 @@ import pytest
 from cqs.audit.census import build_census, encode_census
 from cqs.ids import first_at
 from spark_jobs.audit import Rules, audit
-from tests.spark.stream.test_loss import DELAY_MS, Servers, ids, listed
+from tests.spark.stream.servers import DELAY_MS, Servers, ids, listed
 
 pytestmark = pytest.mark.extended
 

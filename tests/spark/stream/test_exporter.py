@@ -12,7 +12,7 @@ import pytest
 from spark_jobs.common.errors import JobError
 from spark_jobs.stream.exporter import serve_figures
 from spark_jobs.stream.figures import FIGURES, METRICS
-from tests.compat.test_interface import read_list
+from tests.compat.interface_lists import read_list
 
 HOST = "127.0.0.1"
 

@@ -3,47 +3,11 @@
 import msgspec
 import pytest
 
-from cqs.ids import ms_of, text_of
+from cqs.ids import text_of
 from spark_jobs.audit import Rules, audit
 from spark_jobs.checks.judging import judge_steps
 from spark_jobs.journal.pruning import RETENTION_MS
-from tests.spark.golden import Golden
-from tests.spark.streams import run
-
-DELAY_MS = 60_000
-HOUR_MS = 3_600_000
-
-
-class Servers(Golden):
-    """Two nodes that are restarted for each part of the journal."""
-
-    def __init__(self, spark, folder, seed=58):
-        super().__init__(folder / "journal", seed)
-        self._spark, self.folder = spark, folder
-
-    def record(self, queue, oldest=None):
-        self.tick()
-        self.node.oldest(queue, ms_of(oldest.address) if oldest else self.clock.now_ms())
-
-    def read(self, after_ms=0):
-        """Lets time pass, and returns the figures of the stream."""
-        self.tick(after_ms)
-        self.close()
-        figures = run(self._spark, self.folder / "journal", output=self.folder / "out", delay_ms=DELAY_MS)
-        self.open()
-        return figures
-
-    def list_open(self):
-        latest = max((self.folder / "out" / "states").iterdir(), key=lambda path: int(path.name))
-        return {row.address for name in ("open",) for row in self._spark.read.parquet(str(latest / name)).collect()}
-
-
-def ids(*messages):
-    return {text_of(message.address) for message in messages}
-
-
-def listed(figures, kind="lost"):
-    return {row["message_id"] for row in figures["lost"] if row["kind"] == kind}
+from tests.spark.stream.servers import DELAY_MS, HOUR_MS, Servers, ids, listed
 
 
 def test_losses_are_named_after_the_delay_and_nothing_else_is(spark, tmp_path):

@@ -2,8 +2,8 @@
 
 import pytest
 
+from tests.compat.stored_suite import restrict
 from tests.compat.stream_sample import DELAY_MS, copy_stream
-from tests.compat.test_stored_data import restrict
 from tests.spark.streams import run
 
 LATER = ("version-2", "e94bc4af", "824d1d6e", "version-3", "version-4", "4d96ef32", "version-5", "25d5db66")

@@ -12,7 +12,7 @@ from spark_jobs.stream.compaction import compact_hours
 from spark_jobs.stream.tables import TABLES, TableChanges, name_partition, parse_closed_hour
 from tests.spark.golden import Golden
 from tests.spark.running import Running
-from tests.spark.stream.test_answer import GUIDE
+from tests.spark.stream.servers import GUIDE
 
 MERGED = ("events", "messages", "findings")
 

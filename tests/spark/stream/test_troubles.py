@@ -8,7 +8,7 @@ import pytest
 from cqs.journal.options import JournalOptions
 from cqs.testing.clock import ManualClock
 from cqs.testing.journal import JournalHere
-from tests.spark.stream.test_loss import DELAY_MS, HOUR_MS, Servers, ids, listed
+from tests.spark.stream.servers import DELAY_MS, HOUR_MS, Servers, ids, listed
 
 pytestmark = pytest.mark.extended
 

@@ -7,8 +7,8 @@ import pytest
 from cqs.api import operations
 from cqs.api.errors import SNS_TABLE, TABLE
 from cqs.shapes.shape import name_pair
+from tests.unit.api.shapes import differences, fields_of, shapes_within
 from tests.unit.api.sns_wire import MODEL
-from tests.unit.api.test_shapes import differences, fields_of, shapes_within
 
 SAME_SHAPE = {
     "ListSubscriptionsByTopicResponse": "ListSubscriptionsResponse",

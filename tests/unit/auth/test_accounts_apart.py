@@ -11,7 +11,7 @@ from cqs.auth.encryption import Cipher
 from cqs.errors import IdentityError, NoSuchIdentity, RequestThrottled
 from cqs.identity import DEFAULT_ACCOUNT, Declarations, KeyDeclaration, Role, UserDeclaration
 from tests.unit.auth.auth_node import OURS, THEIRS, make_auth_node
-from tests.unit.auth.test_users_sync import FILE, KEYS, ROOT, ROTATED, SHOP, apply, find, secret
+from tests.unit.auth.declared_users import FILE, KEYS, ROOT, ROTATED, SHOP, apply, find, secret
 
 BILLING = '[[user]]\nname = "billing"\nkeys = [{ id = "AKIABILLING", secret = "first secret" }]\n'
 

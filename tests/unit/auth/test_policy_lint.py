@@ -10,7 +10,7 @@ from cqs.auth.restrictions import is_allowed
 from cqs.errors import IdentityError
 from cqs.features import IDENTITY_POLICIES, POLICY_CONDITIONS
 from cqs.identity import Caller
-from tests.unit.api.test_restricted_users import ARN, SEND, TOPIC, allow, deny, write
+from tests.unit.api.restricted_shop import ARN, SEND, TOPIC, allow, deny, write
 from tests.unit.auth.auth_node import OURS, THEIRS
 
 KMS = allow("kms:Decrypt", Condition={"StringEquals": {"kms:ViaService": "sqs"}})

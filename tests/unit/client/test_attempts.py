@@ -14,7 +14,7 @@ from cqs.consumer.metrics import Metrics
 from cqs.consumer.pools import Location
 from cqs.consumer.transport.source import Source
 from tests.unit.client.scripted import ScriptedServer, hang_up, succeed
-from tests.unit.client.test_calls import THROTTLED, UNAVAILABLE, URL, finish
+from tests.unit.client.twins import THROTTLED, UNAVAILABLE, URL, finish
 
 
 def list_attempts(*servers):

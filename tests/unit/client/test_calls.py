@@ -1,7 +1,6 @@
 """Both twins: what is repeated, what is gathered, and what each caller is told."""
 
 import asyncio
-import inspect
 import re
 import socket
 import subprocess
@@ -15,38 +14,11 @@ from cqs.client import AsyncClient, CallFailed, Client, Keys, MessageAttributeVa
 from cqs.commands.endpoint import client_of
 from cqs.errors import ConfigError
 from cqs.testing import Server
-from tests.support.patching import replace_in
 from tests.support.tls import certificate
 from tests.unit.client.scripted import Held, ScriptedServer, hang_up, refuse, succeed
-
-URL, FIFO = "http://q/0/orders", "http://q/0/orders.fifo"
-UNAVAILABLE, THROTTLED = refuse(503, "ServiceUnavailable"), refuse(400, "RequestThrottled")
-
-
-@pytest.fixture(autouse=True)
-def pauses(monkeypatch):
-    """The upper bounds of the pauses between attempts, which are skipped."""
-    bounds = []
-    replace_in(monkeypatch, caller, "random.uniform", lambda _, bound: bounds.append(bound) or 0)
-    return bounds
-
-
-@pytest.fixture(params=[AsyncClient, Client])
-async def connect(request):
-    clients = []
-
-    def connect(url, **options):
-        clients.append(request.param(url, **{"environ": {}} | options))
-        return clients[-1]
-
-    yield connect
-    for client in clients:
-        await finish(client.close())
-
-
-async def finish(result):
-    """Lets a test call either twin; the blocking one thus runs where an event loop does."""
-    return await result if inspect.isawaitable(result) else result
+from tests.unit.client.twins import FIFO, THROTTLED, UNAVAILABLE, URL, finish
+from tests.unit.client.twins import connect as connect
+from tests.unit.client.twins import pauses as pauses
 
 
 def test_the_twins_have_a_method_for_every_action():

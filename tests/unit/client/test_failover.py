@@ -14,7 +14,7 @@ from cqs.consumer import App
 from cqs.errors import ConfigError
 from tests.support.patching import replace_in
 from tests.unit.client.scripted import Held, ScriptedServer, hang_up, refuse, stand_by, succeed
-from tests.unit.client.test_calls import URL, connect, finish, pauses  # noqa: F401 (fixtures)
+from tests.unit.client.twins import URL, connect, finish, pauses  # noqa: F401 (fixtures)
 
 # ruff: noqa: F811
 PUBLISHED = b"<PublishResponse><PublishResult><MessageId>1</MessageId></PublishResult></PublishResponse>"

@@ -20,7 +20,7 @@ from cqs.store.backend import Health
 from cqs.store.coordination import MemoryCoordination, Node
 from tests.support.cluster import Town
 from tests.support.engine import make_bench
-from tests.unit.service.shards.test_shards import key_on
+from tests.support.shards import key_on
 
 
 @pytest.fixture

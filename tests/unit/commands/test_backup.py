@@ -6,9 +6,7 @@ import sqlite3
 from contextlib import closing, contextmanager
 
 import pytest
-from click.testing import CliRunner
 
-from cqs.cli import cli
 from cqs.errors import CqsError, DataInUse, StoreUnavailable
 from cqs.store.sqlite import backup
 from cqs.testing.clock import ManualClock
@@ -16,12 +14,9 @@ from cqs.util import files
 from tests.contract.sqlite.home import SqliteHome
 from tests.contract.store.home import Maker, held
 from tests.support.needs import absent
+from tests.unit.commands.running import run
 
 BODY = "a body that can be found in the file"
-
-
-def run(*arguments, **env):
-    return CliRunner().invoke(cli, list(map(str, arguments)), env=env, catch_exceptions=False)
 
 
 class Site:

@@ -17,10 +17,10 @@ from cqs.service.topics import topics
 from cqs.service.webhooks import backlog, confirmation, policy
 from cqs.util.allowed_hosts import AllowedHosts
 from tests.protocol.measured import measured
+from tests.support.shell import Shell
 from tests.support.subscribers import LOOPBACK, PLAIN, fail
-from tests.unit.commands.test_server_commands import Shell
-from tests.unit.commands.test_topic import topic
-from tests.unit.commands.test_topic_webhooks import add, read_topic, shell  # noqa: F401
+from tests.unit.commands.topics import topic
+from tests.unit.commands.webhooks import add, read_topic, shell  # noqa: F401
 from tests.unit.service.webhooks.posting import Calls, settle
 
 # ruff: noqa: F811

@@ -20,7 +20,7 @@ from cqs.service import export_messages
 from cqs.transfer import topic_calls
 from cqs.util import files
 from tests.protocol.measured import measured
-from tests.unit.commands.test_server_commands import Shell
+from tests.support.shell import Shell
 
 
 @pytest.fixture

@@ -11,8 +11,8 @@ from cqs.errors import ConfigError
 from cqs.service.engine import Tuning
 from tests.protocol.measured import Measured, measured, measured_bench
 from tests.protocol.world import make_world
+from tests.support.shell import Shell
 from tests.unit.auth.auth_node import cheap_passwords
-from tests.unit.commands.test_server_commands import Shell
 
 
 @pytest.fixture

@@ -10,17 +10,16 @@ from typing import Any
 
 import pytest
 
-from cqs.errors import CqsError, StoreUnavailable
+from cqs.errors import StoreUnavailable
 from cqs.queue import QueueName
 from cqs.transfer.listing import Lister
 from tests.protocol.extension_world import told
 from tests.protocol.measured import Measured, measured
 from tests.protocol.world import make_world
-from tests.unit.commands.test_server_commands import Shell
-from tests.unit.service.shards.test_shards import HIGH_THROUGHPUT, key_on, receive_all
+from tests.support.shards import HIGH_THROUGHPUT, key_on, receive_all
+from tests.support.shell import Shell
+from tests.unit.commands.exports import LINES, VERSION_1, bodies, failure
 
-VERSION_1 = Path(__file__).parents[2] / "compat" / "exports" / "version-1.jsonl"
-LINES = VERSION_1.read_text().splitlines(keepends=True)
 HERE = "arn:aws:sqs:us-east-1:000000000000"
 
 
@@ -28,16 +27,6 @@ HERE = "arn:aws:sqs:us-east-1:000000000000"
 async def shell() -> AsyncIterator[Shell]:
     async with measured() as node:
         yield Shell(node)
-
-
-async def bodies(shell: Shell, *queues: str) -> list[str]:
-    return [one["Body"] for queue in queues for one in await shell.json("peek", queue, "-n", "1000")]
-
-
-async def failure(shell: Shell, *arguments: str, given: str | bytes | None = None) -> str:
-    result = await shell.run(*arguments, given=given)
-    assert isinstance(result.exception, CqsError), result.output
-    return str(result.exception)
 
 
 async def test_version_1_is_imported_into_another_account_and_region(shell: Shell) -> None:

@@ -13,7 +13,7 @@ from cqs.commands import parameters
 from cqs.config.load import load
 from cqs.errors import ConfigError, CqsError
 from cqs.util.text import BYTES_MAX
-from tests.unit.commands.test_server_commands import NOBODY, Shell, shell
+from tests.support.shell import NOBODY, Shell, shell
 
 __all__ = ["shell"]
 

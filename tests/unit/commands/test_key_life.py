@@ -27,7 +27,7 @@ from cqs.store.sqlite.probe import read_definitions
 from cqs.testing.clock import ManualClock
 from cqs.util.finding import Level
 from tests.contract.store.home import Maker
-from tests.unit.commands.test_backup import run
+from tests.unit.commands.running import run
 
 OLD, NEW, THIRD = KEYS = [b64encode(letter * 32).decode() for letter in (b"o", b"n", b"t")]
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.protocol.measured import measured
-from tests.unit.commands.test_server_commands import Shell, shell
+from tests.support.shell import Shell, shell
 
 __all__ = ["shell"]
 

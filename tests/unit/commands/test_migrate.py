@@ -15,8 +15,8 @@ from cqs.errors import ConfigError
 from cqs.transfer import migration
 from cqs.transfer.export_format import QueueLine
 from tests.protocol.measured import measured
-from tests.unit.commands.test_export_import import bodies
-from tests.unit.commands.test_server_commands import Shell
+from tests.support.shell import Shell
+from tests.unit.commands.exports import bodies
 
 ARN = "arn:aws:sqs:us-east-1:000000000000:"
 NO_VPC = {"StringNotEquals": {"aws:SourceVpce": "vpce-1"}}

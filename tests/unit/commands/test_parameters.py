@@ -13,7 +13,7 @@ from cqs.commands import progress
 from cqs.util.terminal import escape_json
 from tests.protocol.measured import measured
 from tests.support.patching import replace_in
-from tests.unit.commands.test_server_commands import Shell, ids
+from tests.support.shell import Shell, ids
 from tests.unit.service.moves.dead_letters import one_pair
 
 HERE = "arn:aws:sqs:us-east-1:000000000000"

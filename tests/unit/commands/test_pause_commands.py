@@ -11,7 +11,7 @@ from cqs.api import operations
 from cqs.doctor.catalog_checks import check_pauses
 from cqs.queue import QueueName
 from tests.compat.server import HERE
-from tests.unit.commands.test_server_commands import Shell, shell  # noqa: F401
+from tests.support.shell import Shell, shell  # noqa: F401
 
 OTHER = "111122223333"
 

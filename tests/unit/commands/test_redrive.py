@@ -6,8 +6,8 @@ import pytest
 
 from cqs.commands.messages import redrive
 from tests.protocol.measured import measured
+from tests.support.shell import Shell
 from tests.support.waiting import until
-from tests.unit.commands.test_server_commands import Shell
 from tests.unit.service.moves.dead_letters import newest, one_pair, running
 
 

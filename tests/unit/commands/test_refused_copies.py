@@ -8,10 +8,8 @@ import pytest
 
 from cqs.service import peek
 from tests.protocol.measured import measured
-from tests.unit.commands.test_server_commands import Shell
-from tests.unit.commands.test_topic import topic
-
-OLD, NEW, THIRD = "000000000000", "111122223333", "444455556666"
+from tests.support.shell import Shell
+from tests.unit.commands.topics import NEW, OLD, THIRD, refuse, topic
 
 
 @pytest.fixture
@@ -20,13 +18,6 @@ async def shell():
         shell = Shell(node)
         await topic(shell, "create", "t")
         yield shell
-
-
-async def refuse(shell, *options):
-    await topic(shell, "subscribe", "t", "orders", "--raw", *options)
-    await shell.text("delete", "orders", "--yes")
-    for body in "abc":
-        await topic(shell, "publish", "t", body, "-a", "colour=red")
 
 
 async def test_a_refused_copy_is_kept_shown_with_its_reason_and_sent_again(shell, monkeypatch):

@@ -12,7 +12,7 @@ from cqs import limits
 from cqs.client import CallFailed, Client
 from cqs.commands.messages.send import derive_dedup_id
 from cqs.errors import InvalidParameterValue, UnreadableText
-from tests.unit.commands.test_server_commands import Shell, shell
+from tests.support.shell import Shell, shell
 
 __all__ = ["shell"]
 

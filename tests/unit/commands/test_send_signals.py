@@ -15,8 +15,8 @@ from cqs.commands.messages.line_sender import LineSender
 from cqs.commands.server_command import Session
 from cqs.service.message_lines import LineFormat
 from tests.support import launcher
+from tests.support.shell import Shell, shell
 from tests.support.waiting import WAIT_S_MAX
-from tests.unit.commands.test_server_commands import Shell, shell
 
 __all__ = ["shell"]
 

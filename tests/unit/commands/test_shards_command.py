@@ -8,7 +8,7 @@ from cqs.cluster.cluster import Cluster
 from cqs.errors import AccessDenied
 from cqs.service.shards.autoscaler import Autoscaler, report_load
 from tests.protocol.measured import measured
-from tests.unit.commands.test_server_commands import Shell
+from tests.support.shell import Shell
 
 
 async def test_people_see_shards_producers_and_decisions():

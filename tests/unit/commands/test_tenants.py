@@ -14,13 +14,10 @@ from cqs.errors import CqsError
 from cqs.transfer import copying, tenant_move
 from tests.compat.pool_sample import HOUR_MS, build_attributes
 from tests.protocol.measured import measured
-from tests.unit.commands.test_server_commands import Shell
+from tests.support.shell import Shell
+from tests.unit.commands.running import Killed
 
 _call = Client.call
-
-
-class Killed(Exception):
-    pass
 
 
 class Pool:

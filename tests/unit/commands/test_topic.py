@@ -13,21 +13,17 @@ from cqs.client import CallFailed, Client
 from cqs.errors import CqsError, RequestThrottled, UnsupportedOperation
 from cqs.transfer.topic_calls import is_without_topics
 from tests.protocol.measured import measured
+from tests.support.shell import Shell
 from tests.unit.client.scripted import ScriptedServer, refuse
-from tests.unit.commands.test_server_commands import Shell
+from tests.unit.commands.topics import SNS, SQS, topic
 
 VERSION_2 = Path(__file__).parents[2] / "compat" / "exports" / "version-2.jsonl"
-SQS, SNS = "arn:aws:sqs:us-east-1:000000000000", "arn:aws:sns:us-east-1:000000000000"
 
 
 @pytest.fixture
 async def shell():
     async with measured() as node:
         yield Shell(node)
-
-
-async def topic(shell, *arguments, given=None):
-    return (await shell.text("topic", *arguments, given=given)).strip()
 
 
 async def test_topics_are_created_listed_by_pages_and_deleted(shell, monkeypatch):

@@ -19,8 +19,8 @@ from cqs.service.topics import topics
 from cqs.topic import TopicName
 from tests.protocol.measured import measured
 from tests.support.engine import ACCOUNT, make_bench
-from tests.unit.commands.test_server_commands import Shell
-from tests.unit.commands.test_topic import SNS
+from tests.support.shell import Shell
+from tests.unit.commands.topics import SNS
 
 ARN = f"{SNS}:t"
 COMMA = [{"Key": "owners", "Value": "a, b"}]

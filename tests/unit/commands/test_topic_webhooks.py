@@ -2,14 +2,11 @@
 
 import json
 
-import pytest
-
 from cqs import limits
 from cqs.api import operations
-from tests.protocol.measured import measured
+from tests.support.shell import Shell
 from tests.support.subscribers import (
     FAILURE,
-    LOOPBACK,
     MASKED,
     PASSWORD,
     PLAIN,
@@ -17,27 +14,12 @@ from tests.support.subscribers import (
     count_backlog,
     fail,
     keep,
-    subscribe,
 )
-from tests.unit.commands.test_server_commands import Shell
-from tests.unit.commands.test_topic import SNS, SQS, topic
+from tests.unit.commands.topics import SNS, SQS, topic
+from tests.unit.commands.webhooks import add, read_topic
+from tests.unit.commands.webhooks import shell as shell
 
 ADDRESS, OTHER = "ops@example.org", "111122223333"
-
-
-@pytest.fixture
-async def shell():
-    async with measured(tuning=LOOPBACK) as node:
-        await topic(Shell(node), "create", "t")
-        yield Shell(node)
-
-
-async def read_topic(shell):
-    return next(one for one in await shell.node.bench.store.list_topics() if one.account == shell.account)
-
-
-async def add(shell, endpoint, attributes=None, **options):
-    return await subscribe(shell.node.bench.engine, await read_topic(shell), endpoint, attributes, **options)
 
 
 async def test_pending_subscriptions_are_made_asked_again_shown_and_ended(shell):

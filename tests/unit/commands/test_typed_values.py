@@ -15,7 +15,7 @@ from cqs.errors import CqsError
 from cqs.options.table import ATTRIBUTES
 from cqs.queue import QueueName
 from tests.protocol.measured import measured
-from tests.unit.commands.test_server_commands import Shell
+from tests.support.shell import Shell
 
 TIMES = {"300": 300_000, "5m": 300_000, "5 min": 300_000, "1.5h": 5_400_000, "2000ms": 2_000, "1,000": 1_000_000}
 SIZES = {"2048": 2_048, "256KiB": 262_144, "2 kB": 2_000, "262,144": 262_144}

@@ -1,12 +1,10 @@
 """A message that stays in its queue is exported, whatever the server does meanwhile; or the command fails."""
 
-import asyncio
 import json
 
 import pytest
 from msgspec.structs import replace
 
-from cqs.client import CallFailed, Client
 from cqs.node import bootstrap
 from cqs.queue import Redrive
 from cqs.service import queues, revisibility
@@ -15,13 +13,13 @@ from cqs.sharding.shard import shard_of
 from cqs.store.interface import Unreadable
 from cqs.transfer import copying
 from tests.protocol.measured import measured
+from tests.support.shards import create, drain, resize
+from tests.support.shell import Shell
 from tests.support.subscribers import FAILURE, LOOPBACK, PLAIN, count_backlog, fail, keep
-from tests.unit.commands.test_export_import import failure
-from tests.unit.commands.test_refused_copies import NEW, refuse
-from tests.unit.commands.test_server_commands import Shell
-from tests.unit.commands.test_topic import topic
-from tests.unit.commands.test_topic_webhooks import add, read_topic
-from tests.unit.service.shards.test_shards import create, drain, resize
+from tests.unit.commands.exports import failure
+from tests.unit.commands.running import between_calls
+from tests.unit.commands.topics import NEW, refuse, topic
+from tests.unit.commands.webhooks import add, read_topic
 
 BODIES = [f"{number:02}" for number in range(30)]
 EXPIRING = {"cqs:expired": "dead-letter"}
@@ -36,20 +34,6 @@ async def shell():
 
 def read_messages(export, member="Body"):
     return [line["Message"][member] for line in map(json.loads, export.splitlines()) if "Message" in line]
-
-
-def between_calls(monkeypatch, work=None, unknown=()):
-    """Has the server's loop await `work(members)` before each call of a command, which knows no `unknown` action."""
-    loop, call = asyncio.get_running_loop(), Client.call
-
-    def call_later(client, action, **members):
-        if action in unknown:
-            raise CallFailed(action, "UnknownOperationException", 400)
-        if work is not None:
-            asyncio.run_coroutine_threadsafe(work(members), loop).result()
-        return call(client, action, **members)
-
-    monkeypatch.setattr(Client, "call", call_later)
 
 
 async def consume_without_deleting(shell):

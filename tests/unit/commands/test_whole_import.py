@@ -9,10 +9,9 @@ from cqs import limits
 from cqs.client import CallFailed, Client
 from cqs.errors import OutcomeUnknown
 from tests.protocol.measured import measured
-from tests.unit.commands.test_export_import import LINES, VERSION_1, bodies, failure
-from tests.unit.commands.test_server_commands import Shell
-from tests.unit.commands.test_tenants import Killed
-from tests.unit.commands.test_whole_export import between_calls
+from tests.support.shell import Shell
+from tests.unit.commands.exports import LINES, VERSION_1, bodies, failure
+from tests.unit.commands.running import Killed, between_calls
 
 QUEUES = ("jobs", "jobs-dead", "steps.fifo")
 

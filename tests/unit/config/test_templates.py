@@ -2,7 +2,6 @@
 tests/sdk/clients/test_templates.py runs those tools."""
 
 import json
-from pathlib import Path
 
 import pytest
 
@@ -13,8 +12,8 @@ from cqs.errors import ConfigError
 from cqs.queue import QueueName
 from cqs.runtime import declared_queues, declared_topics
 from tests.support.engine import make_bench
+from tests.unit.config.sample_templates import TEMPLATES, summarize
 
-TEMPLATES = Path(__file__).with_name("templates")
 HEAD = """\
 Parameters:
   Stage: { Type: String, Default: dev, AllowedValues: [dev, prod] }
@@ -56,20 +55,6 @@ def policy(*statements, name="P"):
     return (
         f"  {name}: {{ Type: AWS::SQS::QueuePolicy, Properties: {{ Queues: [!Ref Q], PolicyDocument: {document} }} }}\n"
     )
-
-
-def summarize(loaded):
-    """What is declared, in no order."""
-
-    def parse(attributes):
-        return {
-            name: json.loads(text) if name.endswith("Policy") else text for name, text in attributes.items() if text
-        }
-
-    queues = {
-        one.name: (parse(one.attributes), one.tags, one.dead_letter, one.receive_count_max) for one in loaded.queues
-    }
-    return queues, {one.name: (parse(one.attributes), {s.label: s for s in one.subscriptions}) for one in loaded.topics}
 
 
 @pytest.mark.parametrize("name", ["sam.yaml", "sam-translated.json", "cdk.json", "serverless.json"])

@@ -10,21 +10,24 @@ from typing import Any
 
 import pytest
 
-from cqs.metrics.declarations import ALL, Kind, Metric
+from cqs.metrics.declarations import ALL, Metric
 from tests.support.needs import needs
+from tests.unit.deploy.monitoring import (
+    _WORD,
+    AUDITED,
+    DASHBOARD,
+    FIRST_SCREEN,
+    LINES_MAX,
+    PANELS,
+    PROMETHEUS,
+    ROWS,
+    SERIES,
+    alerts,
+    metrics_of,
+)
 from tests.unit.sources import ROOT
 
-PROMETHEUS, GRAFANA = ROOT / "deploy" / "prometheus", ROOT / "deploy" / "grafana"
 BY_NAME = {metric.name: metric for metric in ALL}
-SERIES = {
-    name: metric
-    for metric in ALL
-    for name in (
-        [metric.name + part for part in ("_bucket", "_sum", "_count")]
-        if metric.kind is Kind.HISTOGRAM
-        else [metric.name]
-    )
-}
 FOREIGN = {
     "up",
     "process_cpu_seconds_total",
@@ -32,43 +35,9 @@ FOREIGN = {
     "process_open_fds",
     "process_max_fds",
 }
-AUDITED = {
-    "cqs_audit_lost": ("account", "queue", "uid"),
-    "cqs_audit_perhaps_ended": ("account", "queue", "uid"),
-    "cqs_audit_messages": ("state",),
-    "cqs_audit_findings": ("status", "kind", "cause"),
-    "cqs_audit_accounted_until_seconds": (),
-    "cqs_audit_judged_until_seconds": (),
-    "cqs_audit_read_until_seconds": (),
-    "cqs_audit_last_loss_seconds": (),
-    "cqs_audit_last_violation_seconds": (),
-    "cqs_audit_explained_duplicates": (),
-    "cqs_audit_violations": (),
-    "cqs_audit_recent_gaps": (),
-}
-"""The streaming audit's gauges, with their labels."""
 FOREIGN |= {*AUDITED, "ALERTS"}
 ADDED = {"instance", "job", "le", "worker", "alertname", "alertstate", "severity"}
 """Labels that Prometheus itself, histograms or several workers add."""
-_WORD = re.compile(r"[a-zA-Z_:][a-zA-Z0-9_:]*")
-_NOT_METRICS = {
-    "sum", "min", "max", "count", "rate", "delta", "increase", "topk", "histogram_quantile", "last_over_time",
-    "absent", "quantile_over_time", "max_over_time", "predict_linear", "by", "on", "and", "or", "unless", "time",
-    "abs", "avg_over_time", "min_over_time", "bottomk", "sort_desc", "vector", "end",
-}  # fmt: skip
-
-
-def alerts() -> list[tuple[str, str]]:
-    """Name and expression of each."""
-    text = (PROMETHEUS / "alerts.yml").read_text()
-    return re.findall(r"- alert: (\w+)\n +expr: >-\n +(.+(?:\n {10}.+)*)\n", text)
-
-
-DASHBOARD = json.loads((GRAFANA / "cqs.json").read_text())
-ROWS = [panel for panel in DASHBOARD["panels"] if panel["type"] == "row"]
-FIRST_SCREEN = [panel for panel in DASHBOARD["panels"] if panel["type"] != "row"]
-PANELS = [*FIRST_SCREEN, *(panel for row in ROWS for panel in row["panels"])]
-LINES_MAX = 20
 
 
 def panels() -> Iterator[tuple[str, str]]:
@@ -79,13 +48,6 @@ def panels() -> Iterator[tuple[str, str]]:
 
 
 EXPRESSIONS = [*alerts(), *panels()]
-
-
-def metrics_of(expression: str) -> list[str]:
-    """Names of series in it: words that are no function, no label and no value."""
-    bare = re.sub(r'offset \w+|"[^"]*"|\[[^]]*\]|\{[^}]*\}', "", expression)
-    bare = re.sub(r"\b(by|on|group_left)\s*\([^)]*\)", "", bare)
-    return [word for word in _WORD.findall(bare) if word not in _NOT_METRICS]
 
 
 def labels_of(expression: str) -> set[str]:

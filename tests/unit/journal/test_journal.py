@@ -13,39 +13,24 @@ from zlib import crc32
 import msgspec
 import pytest
 
-from cqs.cache.interface import Received
 from cqs.events import EventName
 from cqs.ids import text_of, texts_of
 from cqs.journal import spool
 from cqs.journal.files import find_files
 from cqs.journal.journal import BEAT_MS
 from cqs.journal.records import LINES_MAX
-from cqs.message import Attribute, Message
+from cqs.message import Attribute
 from cqs.pool import Pool
 from cqs.queue import Settings
 from cqs.receipt import Receipt
 from tests.support.patching import replace_in
 from tests.unit.journal.bench import QUEUE, JournalBench
+from tests.unit.journal.recovering import receive_of
 
 
 @pytest.fixture
 def bench(tmp_path: Path) -> JournalBench:
     return JournalBench(tmp_path / "journal")
-
-
-def receive_of(message: Message, number: int = 1) -> Received:
-    return Received(
-        address=message.address,
-        sent_ms=message.sent_ms,
-        group="g",
-        sequence=3,
-        message=message,
-        receive_count=1,
-        first_receive_ms=5,
-        receive_number=number,
-        received_ms=5,
-        hidden_until_ms=30_005,
-    )
 
 
 def test_sent_message_is_told_with_checksum_and_what_its_sender_says_of_itself(bench: JournalBench) -> None:

@@ -2,23 +2,21 @@
 
 from __future__ import annotations
 
-from functools import partial
 from unittest import mock
 
 import pytest
 
 from cqs.errors import StoreUnavailable
-from cqs.node import ages, statistics
+from cqs.node import ages
 from cqs.service import counts
 from cqs.service.delete import delete
 from cqs.service.engine import Tuning
-from cqs.service.send import MessageInput, send_batch
 from tests.support.cluster import Town
-from tests.support.engine import make_bench, no_pause, sleeping
+from tests.support.engine import make_bench
 from tests.support.needs import needs
 from tests.support.redis_server import RedisProcess
+from tests.unit.node.watching import HOUR_MS, MINUTE_MS, send_many, watch
 
-MINUTE_MS, HOUR_MS = 60_000, 3_600_000
 each_kind = pytest.mark.parametrize(
     ("name", "tags", "group"),
     [
@@ -29,26 +27,6 @@ each_kind = pytest.mark.parametrize(
         ("pool", {"cqs:pool": "true"}, "tenant"),
     ],
 )
-
-
-def watch(node, queue):
-    """Returns a function that makes a round, and gives the age in minutes as a scrape would; None = no message."""
-    engine = node.engine
-    finder = ages.AgeFinder(engine, partial(statistics.depth_of, engine))
-    engine.metrics.queues.meet(queue)
-
-    async def read_age():
-        await sleeping(engine, no_pause, finder.step())
-        await statistics.survey(engine, [queue])
-        oldest_ms = engine.metrics.depths.get(queue.uid).counts.oldest_ms
-        return oldest_ms and (node.clock.now_ms() - oldest_ms) // MINUTE_MS
-
-    return read_age
-
-
-async def send_many(node, queue, count, **fields):
-    for _ in range(count // 10):
-        await send_batch(node.engine, queue, [MessageInput("job", **fields)] * 10, "sender")
 
 
 @needs("redis-server")

@@ -23,7 +23,7 @@ from cqs.store.cassandra.backend import CassandraBackend
 from cqs.store.coordination import MemoryCluster, MemoryCoordination, Node
 from cqs.testing.clock import ManualClock
 from cqs.util.duty_cycle import DutyCycle
-from tests.unit.deploy.test_monitoring import alerts
+from tests.unit.deploy.monitoring import alerts
 
 
 class Watched:

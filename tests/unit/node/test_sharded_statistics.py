@@ -9,8 +9,8 @@ from cqs.node.statistics import Sampler
 from cqs.sharding.shard import shard_of
 from tests.support.cluster import Town
 from tests.support.engine import make_bench
-from tests.unit.node.test_statistics import ready
-from tests.unit.service.shards.test_shards import create, key_on, send_to_each
+from tests.support.shards import create, key_on, send_to_each
+from tests.unit.node.watching import ready
 
 
 async def test_a_queue_is_sampled_although_its_first_shard_is_idle():

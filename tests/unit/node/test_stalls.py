@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
-
 import pytest
 from structlog.testing import capture_logs
 
-from cqs.cache.interface import Taken
-from cqs.errors import CqsError, StoreUnavailable
+from cqs.errors import StoreUnavailable
 from cqs.metrics.node import NodeMetrics
 from cqs.node import stalls
 from cqs.pool import TenantLimits
@@ -22,35 +19,10 @@ from cqs.store.scans import StoreScans
 from tests.protocol.measured import measured
 from tests.support.cluster import Town
 from tests.support.engine import make_bench
+from tests.unit.node.watching import ask, list_stalled, make_takes_empty
 
 HOUR_MS = 3_600_000
 POOL = {"cqs:pool": "true"}
-
-
-def list_stalled(bench) -> list[str]:
-    return [key.name for key in bench.engine.metrics.unserved.measure_stalls(bench.clock.monotonic_s())]
-
-
-async def ask(bench, *asked, rounds: int = 12, meanwhile=None) -> list[str]:
-    """Each round has a receive of each queue, which gets nothing, and a check. Returns the stalled queues."""
-    for _ in range(rounds):
-        for queue in asked:
-            with suppress(CqsError):
-                assert not await bench.receive(queue)
-        bench.clock.advance_ms(round(stalls.CHECK_S * 1_000))
-        if meanwhile is not None:
-            await meanwhile()
-        await stalls.step(bench.engine)
-    return list_stalled(bench)
-
-
-def make_takes_empty(bench) -> None:
-    """A fault that nothing reports: the cache answers, and counts right."""
-
-    async def take(*_):
-        return Taken(received=[])
-
-    bench.cache.take = take
 
 
 class TestBehindWhatOneCheckReads:

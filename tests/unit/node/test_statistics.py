@@ -21,6 +21,7 @@ from tests.protocol.measured import measured_bench
 from tests.support.cluster import Town, two_datacenters
 from tests.support.engine import Bench
 from tests.support.waiting import yield_until
+from tests.unit.node.watching import ready
 
 
 def last(ring: Ring, bench: Bench) -> dict[str, float | None]:
@@ -183,15 +184,6 @@ async def test_sampler_runs_beside_the_server_and_measures_the_loop(monkeypatch:
     await cancel_all(running)
 
     assert all(task.cancelled() for task in running)
-
-
-async def ready(bench: Bench, queue: Queue) -> int | None:
-    """Returns how many messages a scrape of the node tells; None = it tells nothing of queues."""
-    metrics, leadership = bench.engine.metrics, bench.engine.cluster.leadership
-    metrics.is_leader = lambda: leadership.is_held
-    metrics.queues.meet(queue)
-    depths = (await statistics.snapshot(bench.engine)).depths
-    return None if depths is None else next(one.counts.ready for one in depths if one.uid == queue.uid)
 
 
 async def test_a_queue_is_counted_by_its_home_wherever_the_leader_is() -> None:

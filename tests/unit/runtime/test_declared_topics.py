@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import tomllib
 from dataclasses import replace
 
 import pytest
@@ -18,8 +17,8 @@ from cqs.runtime import declared_queues, declared_topics
 from cqs.service.topics import subscriptions
 from cqs.service.topics.registry import TopicRegistry
 from tests.support.engine import ACCOUNT, make_bench
+from tests.unit.runtime.declared_topics import TOPIC, declare
 
-TOPIC = '[[topic]]\nname = "t"\n'
 SUBSCRIPTION = f'{TOPIC}[[topic.subscription]]\nqueue = "a"\n'
 FULL = """
 [[topic]]
@@ -43,14 +42,6 @@ async def engine():
     engine = (await make_bench()).engine
     await declared_queues.declare(engine, read_queues([{"name": n} for n in ("a", "b", "c.fifo")], "", ACCOUNT))
     return engine
-
-
-async def declare(engine, text):
-    """Returns the stored topic, and its subscriptions by the queue's name."""
-    declared = read_topics(tomllib.loads(text)["topic"], "file q.toml", ACCOUNT, frozenset({"port"}))
-    await declared_topics.declare(engine, declared)
-    (topic,) = await engine.store.list_topics()
-    return topic, {one.endpoint.rpartition(":")[2]: one for one in topic.subscriptions}
 
 
 async def test_topic_is_made_and_a_second_start_writes_nothing(engine):

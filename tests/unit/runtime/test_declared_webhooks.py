@@ -7,7 +7,7 @@ import pytest
 from cqs.errors import ConfigError
 from tests.support.engine import make_bench
 from tests.support.subscribers import LOOPBACK, MASKED, PASSWORD, URL, count_backlog, subscribe
-from tests.unit.runtime.test_declared_topics import TOPIC, declare
+from tests.unit.runtime.declared_topics import TOPIC, declare
 
 SUBSCRIPTION = f"{TOPIC}[[topic.subscription]]\n"
 WEBHOOK = f'{SUBSCRIPTION}url = "{URL}"\n'

@@ -11,28 +11,13 @@ from cqs.api.actions import identities
 from cqs.api.auth.authenticator import Mode, Proxies
 from cqs.api.operations import name_action
 from cqs.auth import users_sync
-from cqs.auth.policy.identity import compose
 from cqs.auth.users_file import Declared, DeclaredKey, DeclaredUser
 from cqs.errors import InvalidClientTokenId
 from cqs.identity import Role
+from tests.unit.api.auth.identity_calls import CALLS
 from tests.unit.api.signed_world import make_signed_world, members, request_of, said
 from tests.unit.auth.auth_node import OURS, THEIRS
 
-CALLS = {
-    "ListUsers": {"UserName": "alice"},
-    "AddUser": {"UserName": "new", "Account": OURS},
-    "SetPassword": {"UserName": "alice", "Password": "a long password"},
-    "SetRole": {"UserName": "alice", "Role": "read_only"},
-    "AddRestrictedUser": {"UserName": "new", "Account": OURS, "Policy": compose([], {"send": ["orders"]})},
-    "SetUserPolicy": {"UserName": "alice", "Policy": compose([], {"send": ["orders"]})},
-    "CheckAccess": {"UserName": "alice", "Action": "SendMessage", "Resource": "orders"},
-    "SetUserEnabled": {"UserName": "alice", "Enabled": False},
-    "DropUser": {"UserName": "alice"},
-    "AddKey": {"UserName": "alice"},
-    "SetKeyEnabled": {"KeyId": "AKIAALICE", "Enabled": False},
-    "DropKey": {"KeyId": "AKIAALICE"},
-    "ResealKeys": {},
-}
 ACTIONS = [name_action(act) for act in identities.ALL]
 
 

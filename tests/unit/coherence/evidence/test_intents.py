@@ -13,8 +13,8 @@ from cqs.events import Write
 from cqs.service import queues
 from cqs.service.moves import tasks as move_tasks
 from cqs.testing.listener import RecordingListener
+from tests.protocol.extension_calls import STEP
 from tests.protocol.extension_world import refused, told
-from tests.protocol.test_transfer_actions import STEP
 from tests.protocol.world import make_world
 from tests.support.intents import make_guarded_bench
 from tests.unit.service.moves.dead_letters import carry_out, one_pair

@@ -12,8 +12,7 @@ from cqs.service.moves.runner import LEASE_MS, step
 from cqs.store.interface import MoveStatus
 from tests.support.cluster import Town
 from tests.support.engine import make_bench, no_pause, sleeping
-from tests.unit.service.moves.dead_letters import carry_out, newest
-from tests.unit.service.shards.test_shards import (
+from tests.support.shards import (
     HIGH_THROUGHPUT,
     create,
     drain,
@@ -22,6 +21,7 @@ from tests.unit.service.shards.test_shards import (
     resize,
     send_to_each,
 )
+from tests.unit.service.moves.dead_letters import carry_out, newest
 
 ALL = ["m0", "m1", "m2", "m3"]
 

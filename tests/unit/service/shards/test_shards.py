@@ -13,7 +13,7 @@ from cqs.cache.ready_shards import REFRESH_PICKS
 from cqs.coherence.paths.shard_router import EMPTY_S
 from cqs.errors import InvalidParameterValue, ReceiptHandleIsInvalid, ServiceUnavailable, StoreUnavailable
 from cqs.layout import SHARDS_MAX, derive_uid, find_number
-from cqs.queue import DedupScope, Redrive, ThroughputLimit
+from cqs.queue import Redrive, ThroughputLimit
 from cqs.service import delete, queues, revisibility, tags, visibility
 from cqs.service.engine import Tuning
 from cqs.service.receive import ReceiveRequest, receive, release
@@ -23,42 +23,8 @@ from cqs.sharding.routing import hash_to_shard
 from cqs.sharding.shard import shard_of
 from tests.support.cluster import two_datacenters
 from tests.support.engine import make_bench
+from tests.support.shards import HIGH_THROUGHPUT, create, drain, key_on, receive_all, resize, send_to_each
 from tests.support.waiting import yield_until
-
-HIGH_THROUGHPUT = {"dedup_scope": DedupScope.GROUP, "throughput_limit": ThroughputLimit.GROUP}
-
-
-def key_on(shard, count):
-    """A producer, group or tenant of that shard."""
-    return next(key for key in map(str, range(10_000)) if hash_to_shard(key, count) == shard)
-
-
-async def create(bench, count, name="jobs", **settings):
-    return await bench.create(name, {"cqs:shards": str(count)}, **settings)
-
-
-async def resize(bench, queue, count):
-    await tags.tag(bench.engine, queue, {"cqs:shards": str(count)})
-    return bench.engine.registry.get_newest(queue)
-
-
-async def drain(bench, queue):
-    bench.clock.advance_ms(shard_drain.GRACE_MS)
-    await shard_drain.step(bench.engine)
-    return bench.engine.registry.get_newest(queue)
-
-
-async def send_to_each(bench, queue):
-    for shard in range(queue.layout.writable):
-        key = key_on(shard, queue.layout.writable)
-        await bench.send(queue, f"m{shard}", producer=key, group=key if queue.settings.is_fifo else None)
-
-
-async def receive_all(bench, queue):
-    deliveries = []
-    while found := await bench.receive(queue):
-        deliveries += found
-    return deliveries
 
 
 def test_stored_data_depends_on_these_hashes_and_uids():

@@ -17,8 +17,7 @@ from cqs.store.identity import MemoryIdentities
 from cqs.topic import CopyOutcome
 from tests.support.engine import ACCOUNT, make_bench
 from tests.unit.service.topics.publishing import create_topic, publish
-from tests.unit.service.webhooks.posting import TUNING, Calls, find_backlog
-from tests.unit.service.webhooks.test_sender import list_outcomes, pass_seconds
+from tests.unit.service.webhooks.posting import TUNING, Calls, find_backlog, list_outcomes, pass_seconds
 
 MASTER, OTHER = Cipher([b"a" * 32]), Cipher([b"b" * 32])
 

@@ -5,10 +5,12 @@ import json
 from contextlib import asynccontextmanager
 
 from cqs.identity import Caller, Mode
+from cqs.service import revisibility
 from cqs.service.engine import Tuning
 from cqs.service.topics import subscriptions, topics
 from cqs.service.webhooks import backlog, confirmation
 from cqs.service.webhooks.sender import Sender, SenderContext
+from cqs.sharding.shard import shard_of
 from cqs.util.allowed_hosts import AllowedHosts
 from tests.support.engine import ACCOUNT
 from tests.unit.service.topics.publishing import arn_of
@@ -58,3 +60,15 @@ class Calls(list):
             for task in tasks:
                 task.cancel()
             await asyncio.gather(*tasks, return_exceptions=True)
+
+
+async def pass_seconds(bench, queue, count):
+    for _ in range(count):
+        await settle()
+        bench.clock.advance_ms(1_000)
+        await revisibility.reveal(bench.engine, shard_of(queue))
+    await settle()
+
+
+def list_outcomes(bench):
+    return [copy.outcome for _, copy in bench.listener.posts]

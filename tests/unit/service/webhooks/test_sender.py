@@ -25,7 +25,15 @@ from tests.support.cluster import Town
 from tests.support.engine import make_bench
 from tests.support.waiting import yield_until
 from tests.unit.service.topics.publishing import create_topic, publish, recover, take_bodies
-from tests.unit.service.webhooks.posting import TUNING, Calls, add_webhook, find_backlog, settle
+from tests.unit.service.webhooks.posting import (
+    TUNING,
+    Calls,
+    add_webhook,
+    find_backlog,
+    list_outcomes,
+    pass_seconds,
+    settle,
+)
 
 
 @pytest.fixture
@@ -38,18 +46,6 @@ async def prepare(bench, *messages, **options):
     webhook = await add_webhook(bench, topic, **options)
     await publish(bench, topic, *messages)
     return topic, webhook, find_backlog(bench, topic, webhook)
-
-
-async def pass_seconds(bench, queue, count):
-    for _ in range(count):
-        await settle()
-        bench.clock.advance_ms(1_000)
-        await revisibility.reveal(bench.engine, shard_of(queue))
-    await settle()
-
-
-def list_outcomes(bench):
-    return [copy.outcome for _, copy in bench.listener.posts]
 
 
 async def test_retries_follow_the_policy_and_end_in_the_dead_letter_queue(bench):

@@ -2,7 +2,7 @@
 
 from cqs.store.cassandra.dedup.in_doubt import YOUNG_MS
 from cqs.store.cassandra.dedup.rows import TTL_MS_MIN
-from tests.unit.store.cassandra.test_schema import graces_of_today
+from tests.unit.store.cassandra.graces import graces_of_today
 
 EXPIRED_CLAIM_BYTES = 80
 """With the 64 characters of a content-based id."""

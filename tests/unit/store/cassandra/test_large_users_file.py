@@ -18,7 +18,7 @@ from cqs.store.cassandra import declarations, identity_batches
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.identity import REALM, CassandraIdentities
 from tests.unit.auth.auth_node import MASTER_KEY, OURS, THEIRS, make_auth_node
-from tests.unit.store.cassandra.test_user_edits import Table
+from tests.unit.store.cassandra.user_edits import Table
 
 LIMIT = 6_000
 WHOLE = REALM, "declarations", "users_file"

@@ -2,24 +2,10 @@
 
 from __future__ import annotations
 
-import re
-
 import pytest
 
-from cqs.store.cassandra.schema import outstanding, table_statements
-
-GRACE = re.compile(r"CREATE TABLE IF NOT EXISTS (\w+)|gc_grace_seconds = (\d+)")
-DEFAULT_GRACE = 864_000
-
-
-def graces_of_today() -> dict[str, int]:
-    """gc_grace_seconds of the tables as `cqs schema apply` creates them."""
-    found: dict[str, int] = {}
-    for text in table_statements():
-        matches = [match.groups() for match in GRACE.finditer(text)]
-        (table, _), *rest = matches
-        found[table] = int(rest[0][1]) if rest else DEFAULT_GRACE
-    return found
+from cqs.store.cassandra.schema import outstanding
+from tests.unit.store.cassandra.graces import graces_of_today
 
 
 def test_a_keyspace_of_today_lacks_nothing() -> None:

@@ -1,0 +1,31 @@
+"""Holds calls up in the store or at admission, and runs a test on both lanes."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from cqs.util.fair_semaphore import Permit
+
+BOTH_LANES = pytest.mark.parametrize("is_fast", [True, False])
+
+
+def stall(backend, name, is_affected=lambda _: True):
+    """Calls of the method wait for the returned event; the list gets their arguments."""
+    call, opened, seen = getattr(backend, name), asyncio.Event(), []
+
+    async def stalled(*arguments, **named):
+        if is_affected(arguments[0]):
+            seen.append(arguments)
+            await opened.wait()
+        return await call(*arguments, **named)
+
+    setattr(backend, name, stalled)
+    return opened, seen
+
+
+def occupy(semaphore):
+    permit = Permit(semaphore, "others")
+    permit.resize(semaphore.capacity)
+    return permit
