@@ -2,5 +2,5 @@
 
 The results are ratios measured side by side; absolute rates only describe the machine. `python -m benchmarks` measures
 and stores the raw results, `python -m benchmarks.report` generates docs/design/benchmarks.md from them, and
-`python -m benchmarks.memory` measures the memory that waiting messages take.
+README.md lists all benchmarks.
 """

@@ -4,6 +4,7 @@ count."""
 
 from __future__ import annotations
 
+import argparse
 import asyncio
 import time
 from collections.abc import Callable
@@ -21,6 +22,7 @@ _AT_ONCE = 10
 
 
 def main() -> None:
+    argparse.ArgumentParser("python -m benchmarks.client", description=__doc__).parse_args()
     with Server() as server, Client(environ=server.environ) as client:
         environ, url = server.environ, client.create_queue("benchmark")
         sqs = boto3.client(

@@ -7,6 +7,7 @@ One client sends messages of 1 KiB one after another, in turn to the active serv
 
 from __future__ import annotations
 
+import argparse
 import statistics
 import time
 
@@ -17,6 +18,7 @@ SENDS, WARM_UP = 4_000, 200
 
 
 def main() -> None:
+    argparse.ArgumentParser("python -m benchmarks.forwarding", description=__doc__).parse_args()
     with Pair() as pair, Client(pair.servers[0].endpoint) as active, Client(pair.servers[1].endpoint) as standby:
         url, times_ms = standby.create_queue("forwarded"), {active: list[float](), standby: list[float]()}
         for _ in range(WARM_UP + SENDS):

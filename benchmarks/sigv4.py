@@ -4,6 +4,7 @@ form in which the fast lane passes it."""
 
 from __future__ import annotations
 
+import argparse
 import time
 
 from botocore.auth import SigV4Auth
@@ -25,6 +26,7 @@ class _OneKey:
 
 
 def main() -> None:
+    argparse.ArgumentParser("python -m benchmarks.sigv4", description=__doc__).parse_args()
     body = b'{"QueueUrl": "http://localhost:9324/111122223333/q", "MessageBody": "' + b"x" * 1_024 + b'"}'
     sent = {
         "Host": "localhost:9324",
