@@ -1,7 +1,7 @@
 """The cost of tombstones for reads of rows: `python -m benchmarks.cassandra_tombstones [--messages N] [--rows N]`.
 
 Starts a real Cassandra node, sends and deletes N messages of one queue through the store, and measures the reads that a
-lost cache causes: the first messages of a row, and the first access to a queue (a scan of its 100 rows). Measures them
+lost cache causes: the first page of a scan, and the first access to a queue (a scan of its 100 rows). Measures them
 before and after, with and without the store's low-water marks.
 """
 
@@ -119,8 +119,8 @@ async def reads(node: Callable[[], Awaitable[CassandraStore]], queue: Queue, whe
 
     touch = Figure(f"{when}: first touch of all rows", [await timed(scan)])
     store = await node()
-    times = [await timed(lambda row=row: store.head(queue, row, 10)) for row in range(store.rows)]  # type: ignore[misc]
-    return [touch, Figure(f"{when}: head of a row", times)]
+    first_page = await timed(lambda: anext(store.scan(queue), None))
+    return [touch, Figure(f"{when}: first page of a scan", [first_page])]
 
 
 async def run(ring: Ring, count: int, rows: int) -> None:

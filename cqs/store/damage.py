@@ -5,6 +5,8 @@ from __future__ import annotations
 import threading
 from collections.abc import Iterable
 
+from cachetools import FIFOCache
+
 from cqs.errors import StoreUnavailable
 
 REMEMBERED_MAX = 10_000
@@ -21,7 +23,7 @@ class Damage:
     """Remembers the last REMEMBERED_MAX messages that were stored and could not be read. Any thread may use it."""
 
     def __init__(self) -> None:
-        self._places: dict[Place, None] = {}
+        self._places: FIFOCache[Place, None] = FIFOCache(REMEMBERED_MAX)
         self._lock = threading.Lock()
         self.of_file = ""
         """The error of the last read that met damage outside a message's contents, as a sentence."""
@@ -32,8 +34,6 @@ class Damage:
     def record(self, storage_id: int, address: int) -> None:
         with self._lock:
             self._places[storage_id, address] = None
-            if len(self._places) > REMEMBERED_MAX:
-                del self._places[next(iter(self._places))]
 
     def forget(self, storage_id: int, addresses: Iterable[int]) -> None:
         with self._lock:

@@ -142,10 +142,6 @@ class MessageStore(Protocol):
     async def filter_stored(self, queue: Queue, addresses: Sequence[int]) -> set[int]:
         """Returns the addresses whose messages exist, found without reading their contents."""
 
-    async def head(self, queue: Queue, row: int, limit: int, start: int = 0) -> list[Stored]:
-        """Returns the oldest messages of one row, 0 ≤ row < rows, from the address `start` on, without contents and
-        leases."""
-
     def scan(
         self, queue: Queue, start: int = 0, end: int = ids.END, *, has_leases: bool = True
     ) -> AsyncIterator[list[Stored]]:

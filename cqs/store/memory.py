@@ -167,9 +167,9 @@ class MemoryStore:
         held = self._messages.get(queue.storage_id, {})
         return [Stored.from_message(held[address]) for address in addresses if address in held]
 
-    async def head(self, queue: Queue, row: int, limit: int, start: int = 0) -> list[Stored]:
+    async def _read_first(self, queue: Queue, start: int) -> list[Stored]:
         self._check_open()
-        return [Stored.from_message(one) for one in self._read_range(queue, start, ids.END, limit)] if row == 0 else []
+        return [Stored.from_message(one) for one in self._read_range(queue, start, ids.END, 1)]
 
     def _read_range(self, queue: Queue, start: int, end: int, limit: int) -> list[Message]:
         held = self._messages.get(queue.storage_id)
@@ -185,7 +185,7 @@ class MemoryStore:
             start = page[-1].address + 1
 
     def scan_oldest(self, starts: Sequence[tuple[Queue, int]]) -> AsyncIterator[tuple[int, int]]:
-        return scan_heads(self, starts)
+        return scan_heads(self, starts, self._read_first)
 
     async def leases(self, queue: Queue, addresses: Sequence[int]) -> list[Lease | None]:
         self._check_open()

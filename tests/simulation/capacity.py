@@ -39,7 +39,7 @@ _SEARCHES = ("read", "filter_stored", "describe", "leases", "find_leases")
 _STATEMENTS = {
     **dict.fromkeys(_SEARCHES, cql.FIND_STORED),
     "recheck_leases": cql.FIND_LEASES,
-    "head": cql.SCAN_MESSAGES, "scan": cql.SCAN_MESSAGES, "list_rows": cql.OCCUPIED_ROWS,
+    "scan": cql.SCAN_MESSAGES, "list_rows": cql.OCCUPIED_ROWS,
     "filter_confirmed": cql.FIND_CONFIRMATIONS, "mark_active": cql.MARK_ACTIVE, "beat": cql.BEAT,
     "nodes": cql.READ_NODES, "dirty_marks": cql.READ_DIRTY, "mark_dirty": cql.MARK_DIRTY, "repaired": cql.CLEAN,
     "read_announcements": cql.READ_NEWS, "read_server_list": cql.READ_META, "now_ms": cql.PROBE,

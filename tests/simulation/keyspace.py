@@ -122,12 +122,6 @@ class Replica(MemoryStore):
         deleted = other._tombstones_of[shard.storage_id]
         self._delete(shard, [one for one in self._messages[shard.storage_id] if one in deleted])
 
-    async def head(self, queue, row, limit, start=0):
-        held = self._messages.get(queue.storage_id, {})
-        return [Stored.from_message(held[one]) for one in sorted(held) if ids.row_of(one) == row and one >= start][
-            :limit
-        ]
-
     async def list_rows(self, queue):
         return sorted({ids.row_of(address) for address in self._messages.get(queue.storage_id, {})})
 
@@ -160,7 +154,8 @@ class Replica(MemoryStore):
         return dict(self._leases)
 
     def read_row(self, queue: Queue, row: int, leases: dict[int, Lease]) -> list[Stored]:
-        messages = finish(self.head(queue, row, None))
+        held = self._messages.get(queue.storage_id, {})
+        messages = [Stored.from_message(held[one]) for one in sorted(held) if ids.row_of(one) == row]
         return [replace(one, lease=leases.get(one.address)) for one in messages]
 
     def decide_claims(self, queue: Queue, wanted: Sequence[Wanted], window_ms: int, clock: Clock, write):

@@ -28,7 +28,7 @@ PARTITIONS = ("dirty_marks", "read_announcements", "beat")
 """The calls whose partition a fault may cut a node off from."""
 TIMEOUT_S, TORN_S_MAX, POLL_S = 2.0, 8.0, 0.1
 READS = {
-    "read", "filter_stored", "head", "list_rows", "scan", "leases", "filter_confirmed", "secret", "queues", "find",
+    "read", "filter_stored", "list_rows", "scan", "leases", "filter_confirmed", "secret", "queues", "find",
     "dropped_ms", "move_tasks", "now_ms", "is_reached", "nodes", "home", "dirty_marks", "read_announcements",
     "highest_address", "read_server_list", "activity_marks", "home_everywhere", "describe", "list_changes",
     "read_digest", "find_leases", "recheck_leases",

@@ -38,6 +38,8 @@ from hashlib import blake2b
 from time import monotonic
 from typing import cast
 
+from cachetools import FIFOCache
+
 from cqs.cache.redis import keys
 from cqs.cache.redis.connection import Send
 from cqs.cache.redis.expiry import name_incarnation
@@ -97,7 +99,7 @@ class Incarnation:
         self._ticked_s = now_s()
         self._was_suspended = False
         self._run_id, self._origin, self._mark = "", "", _UNMARKED
-        self._left: dict[str, str] = {}
+        self._left: FIFOCache[str, str] = FIFOCache(LEFT_MAX)
         """The marks of the run ids this node has left for others."""
         self.overdue_keys = 0
         """How many keys waited for a sweep at the last look."""
@@ -146,5 +148,3 @@ class Incarnation:
 
     def _leave(self) -> None:
         self._left[self._run_id] = self._mark
-        if len(self._left) > LEFT_MAX:
-            del self._left[next(iter(self._left))]

@@ -30,7 +30,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequen
 from functools import partial
 from typing import NamedTuple
 
-from cachetools import LRUCache
+from cachetools import FIFOCache, LRUCache
 from msgspec.structs import astuple, replace
 
 from cqs import ids
@@ -113,7 +113,7 @@ class Leases:
         self._write = partial(partitions.write, Line.DELETES)
         self._clock = clock
         self._time = time
-        self._noted: dict[tuple[int, int], None] = {}
+        self._noted: FIFOCache[tuple[int, int], None] = FIFOCache(MINUTES_NOTED_MAX)
         self._last_minutes: LRUCache[int, list[int]] = LRUCache(QUEUES_MAX)
         self._handed_us = 0
 
@@ -152,8 +152,6 @@ class Leases:
             (storage_id, "minutes"), [Write(cql.INSERT_LEASE_MINUTE, (storage_id, minute, ttl_ms // 1_000))]
         )
         self._noted[storage_id, minute] = None
-        if len(self._noted) > MINUTES_NOTED_MAX:
-            del self._noted[next(iter(self._noted))]
 
     async def write_ended(self, storage_id: int, leases: Sequence[Lease]) -> None:
         """Stores leases in `receives`, where they last as long as their messages. Durable when it returns."""

@@ -1,4 +1,4 @@
-"""Lists a queue's messages in Cassandra, oldest first and without contents: the first of one row, or all rows merged.
+"""Lists a queue's messages in Cassandra, oldest first and without contents, by merging its rows.
 
 A row is one of the partitions over which a queue is spread. The column `at` is the time in a message's address. A row's
 low-water mark is the `at` from which reads begin, to skip tombstones. Late arrivals, which may be stored below the
@@ -24,8 +24,6 @@ from dataclasses import dataclass, field
 from functools import partial
 from operator import attrgetter
 
-from cachetools import TTLCache
-
 from cqs import ids
 from cqs.clock import Clock
 from cqs.errors import OutcomeUnknown, StoreUnavailable
@@ -49,7 +47,6 @@ are filled. Heartbeats would then wait behind them until the node's lease ends, 
 SCAN_PAGE = 1_000
 ROW_PAGE_MIN, ROW_PAGE_MAX = 32, 128
 QUICK_S = 0.25
-HEADS_MAX, HEAD_KEPT_S, HEAD_ADDRESSES_MAX = 5_000, 300.0, 100
 _ADDRESS = attrgetter("address")
 
 
@@ -74,14 +71,6 @@ class _RowCursor:
         return below
 
 
-@dataclass(slots=True)
-class _Head:
-    """Remembers how a row begins. Below the address `end`, a row holds at most these messages and late arrivals."""
-
-    addresses: list[int]
-    end: int
-
-
 @dataclass(eq=False)
 class Scanner:
     """Reads a queue's messages in address order, without their contents. With a `start` of 0, rows are read from their
@@ -97,33 +86,7 @@ class Scanner:
     profile: str = PLAIN
 
     def __post_init__(self) -> None:
-        self._heads: TTLCache[tuple[int, int, int], _Head] = TTLCache(HEADS_MAX, HEAD_KEPT_S, self.clock.monotonic_s)
         self._reads = asyncio.Semaphore(SCAN_AT_ONCE)
-
-    async def read_head(self, queue: Queue, row: int, limit: int, start: int) -> list[Stored]:
-        """Returns the oldest messages of one row. Without a cache every receive reads heads, and a message that stays
-        holds its row's mark back. So messages that lie among many tombstones are remembered, and looked up by address
-        the next time."""
-        await self.marks.load(queue)
-        key, settled = (queue.storage_id, row, start), ids.pack(self.marks.limit(), 0)
-        head = self._heads.get(key) or _Head([], start)
-        found, resume = list[Stored](), head.end
-        if resume > start:
-            late = [one for one in self.marks.late(queue, row, END_AT) if start <= one < resume]
-            found = await self.messages.describe(queue.storage_id, sorted({*head.addresses, *late}))
-        if len(found) >= limit:
-            return found[:limit]
-        async for page, read_to in self._read_row(queue, row, resume, limit):
-            found += page
-            if len(found) >= limit:
-                settled = min(settled, read_to)
-                break
-        head.end = min([max(settled, resume), *map(_ADDRESS, found[HEAD_ADDRESSES_MAX:])])
-        head.addresses = [one.address for one in found if one.address < head.end]
-        first_at = ids.key_of(start) if start else self.marks.floor(queue, row)
-        if resume == start and await self.tombstones.find_end(queue.storage_id, first_at, FEW) < ids.key_of(head.end):
-            self._heads[key] = head
-        return found[:limit]
 
     async def scan(self, queue: Queue, start: int, end: int) -> AsyncIterator[list[Stored]]:
         """Yields the messages of all rows in address order, in pages of at most SCAN_PAGE messages, none of them

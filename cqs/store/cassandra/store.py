@@ -203,10 +203,6 @@ class CassandraStore:
         self._check_open()
         return await self.messages.describe(queue.storage_id, addresses)
 
-    async def head(self, queue: Queue, row: int, limit: int, start: int = 0) -> list[Stored]:
-        self._check_open()
-        return await self.scanner.read_head(queue, row, limit, start)
-
     def scan(
         self, queue: Queue, start: int = 0, end: int = ids.END, *, has_leases: bool = True
     ) -> AsyncIterator[list[Stored]]:

@@ -367,9 +367,6 @@ class PostgresStore(PostgresCatalog):
         found = await self._scan("scan_messages", queue.storage_id, ids.key_of(start), ids.tail_of(start), limit)
         return [_to_stored(row, has_leases) for row in found]
 
-    async def head(self, queue: Queue, row: int, limit: int, start: int = 0) -> list[Stored]:
-        return [] if row else await self._read_page(queue, start, limit, has_leases=False)
-
     async def scan(
         self, queue: Queue, start: int = 0, end: int = ids.END, *, has_leases: bool = True
     ) -> AsyncIterator[list[Stored]]:
@@ -391,7 +388,7 @@ class PostgresStore(PostgresCatalog):
             start = page[-1].address + 1
 
     def scan_oldest(self, starts: Sequence[tuple[Queue, int]]) -> AsyncIterator[tuple[int, int]]:
-        return scan_heads(self, starts)
+        return scan_heads(self, starts, lambda shard, start: self._read_page(shard, start, 1, has_leases=False))
 
     async def lease(self, queue: Queue, leases: Sequence[Lease]) -> None:
         self._leases_soon.overtake(leases)

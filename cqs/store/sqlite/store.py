@@ -232,9 +232,6 @@ class SqliteStore:
     async def describe(self, queue: Queue, addresses: Sequence[int]) -> list[Stored]:
         return await self.executors.read(partial(reader.describe, queue.storage_id, addresses))
 
-    async def head(self, queue: Queue, row: int, limit: int, start: int = 0) -> list[Stored]:
-        return [] if row else await self.executors.read(partial(scans.read_page, queue.storage_id, start, limit, False))
-
     async def scan(
         self, queue: Queue, start: int = 0, end: int = ids.END, *, has_leases: bool = True
     ) -> AsyncIterator[list[Stored]]:

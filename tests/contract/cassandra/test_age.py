@@ -31,7 +31,7 @@ from cqs.store.repair_status import RepairStatus
 from cqs.testing.clock import ManualClock
 from deploy.cluster.jars import IS_VERSION_4
 from tests.contract.cassandra.home import CassandraHome, OnCassandra, ask
-from tests.contract.store.home import Maker, addresses_of, described, find_oldest, held
+from tests.contract.store.home import Maker, addresses_of, find_oldest, held
 from tests.support.cassandra_server import Ring
 from tests.support.needs import needs
 
@@ -145,8 +145,6 @@ class TestAge(OnCassandra):
 
         assert await held(node, queue) == expected
         assert sum(traffic.passed) <= 3 * BURST
-        for limit in (1, 30, 100):
-            assert [one.address for one in await node.head(queue, 0, limit)] == expected[:limit]
         assert node.marks.floor(queue, 0) <= ids.key_of(first[0].address), "older versions go by the mark alone"
 
     @pytest.mark.parametrize(
@@ -216,7 +214,6 @@ class TestAge(OnCassandra):
         both, node = addresses_of([first, last]), await home.open()
 
         assert await find_oldest(node, (queue, first.address + 1)) == {queue.uid: last.address}
-        assert [one.address for one in await node.head(queue, 0, 10)] == both
         assert await held(node, queue) == both
         assert [one.address async for page in node.scan(queue, first.address + 1) for one in page] == [last.address]
         assert await sweep(node, queue, last.address) == [first.address]
@@ -224,20 +221,6 @@ class TestAge(OnCassandra):
         await node.delete(queue, [first.address])
         await node.marks.advance(queue, 0)
         assert await held(node, queue) == [last.address]
-
-    async def test_receives_without_a_cache_pass_old_tombstones_once(self, store, queue, make, traffic) -> None:
-        await store.append(queue, first := make.messages(2))
-        late = make.message()
-        for _ in range(3):
-            await traffic.step()
-        assert await store.head(queue, 0, 10) == described(first)
-        await store.delete(queue, [first[1].address])
-        await store.append(queue, [late, new := make.message()])
-        traffic.watch(store)
-
-        for limit in (10, 1, 3):
-            assert await store.head(queue, 0, limit) == described([first[0], late, new][:limit])
-        assert sum(traffic.passed) < len(traffic.deleted) / 2
 
     @pytest.mark.extended
     async def test_a_new_leader_goes_on_where_the_last_one_stopped(self, store, queue, make, home, traffic) -> None:

@@ -9,6 +9,7 @@ from typing import Any
 import msgspec
 import pytest
 
+from cqs import ids
 from cqs.queue import Queue
 from cqs.store.cassandra import CassandraStore
 from cqs.store.cassandra import statements as cql
@@ -20,7 +21,7 @@ from cqs.store.cassandra.statements import Statement
 from cqs.testing.clock import ManualClock
 from tests.contract.cassandra.home import CassandraHome, OnCassandra
 from tests.contract.cassandra.scans import Cassandra, make_scanner
-from tests.contract.store.home import Maker, described, held, lease_of
+from tests.contract.store.home import Maker, held, lease_of
 from tests.support.needs import needs
 
 MINUTE_MS, HOUR_MS = 60_000, 3_600_000
@@ -47,7 +48,7 @@ class TestAhead(OnCassandra):
     async def test_it_moves_no_mark_past_what_others_send(
         self, store: CassandraStore, ahead: CassandraStore, queue: Queue, make: Maker, home: CassandraHome
     ) -> None:
-        assert await ahead.head(queue, 0, 10) == []
+        assert await held(ahead, queue) == []
         await ahead.marks.advance(queue, 0)
         await ahead.swept()
 
@@ -55,7 +56,6 @@ class TestAhead(OnCassandra):
         await store.append(queue, [message])
 
         for node in (await home.open(), ahead):
-            assert await node.head(queue, 0, 10) == described([message])
             assert await held(node, queue) == [message.address]
 
     async def test_it_reads_what_a_short_retention_keeps(
@@ -81,10 +81,10 @@ class TestAhead(OnCassandra):
 
 
 class Slow(Cassandra):
-    """A session that takes two minutes to read a row."""
+    """A session that takes two minutes to read a row, which has one new message."""
 
     def __init__(self, clock: ManualClock) -> None:
-        super().__init__({})
+        super().__init__({0: [clock.now_ms()]})
         self._clock = clock
 
     async def read(self, statement: Statement, values: Sequence[Any], profile: str = PLAIN) -> list[tuple[Any, ...]]:
@@ -101,7 +101,7 @@ async def test_a_read_that_takes_long_moves_no_mark_past_what_was_sent_meanwhile
     marks = scanner.marks
     queue = Queue(account="0" * 12, name="q", region="r", uid=1, created_ms=began_ms - HOUR_MS, modified_ms=1)
 
-    assert await scanner.read_head(queue, 0, 10, 0) == []
+    assert [len(page) async for page in scanner.scan(queue, 0, ids.END)] == [1]
     await marks.rest()
 
     assert marks.floor(queue, 0) == at_of_ms(began_ms - TRAIL_MS)

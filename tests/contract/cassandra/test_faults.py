@@ -167,7 +167,6 @@ class TestPausedNode(OnCassandra):
     ) -> None:
         reads = (
             brief.read(queue, [make.address()]),
-            brief.head(queue, 0, 10),
             held(brief, queue),
             brief.find(queue.key),
             brief.queues(),

@@ -14,12 +14,12 @@ from cqs.store.cassandra import CassandraStore
 from cqs.store.cassandra.addresses import at_of_ms
 from cqs.store.cassandra.deep_scan import FULL_MINUTES, MINUTE_MS
 from cqs.store.cassandra.driver.errors import TooMuchToRead
-from cqs.store.cassandra.low_water import ADVANCE_AFTER, LATE_KEPT_MS, RELOAD_MS, TRAIL_MS
+from cqs.store.cassandra.low_water import ADVANCE_AFTER, LATE_KEPT_MS, TRAIL_MS
 from cqs.store.cassandra.tombstones import choose_sample
 from cqs.testing.clock import ManualClock
 from tests.contract.cassandra.home import CassandraHome, OnCassandra, ask
 from tests.contract.cassandra.scans import fill_with_tombstones
-from tests.contract.store.home import Maker, addresses_of, described, find_oldest, held, moved
+from tests.contract.store.home import Maker, addresses_of, described, find_oldest, held, moved, scanned
 from tests.support.needs import needs
 
 pytestmark = [needs("java", "mvn"), pytest.mark.slow]
@@ -52,8 +52,7 @@ class TestTombstones(OnCassandra):
         await store.append(queue, last)
         cold = await home.open()
 
-        assert await held(await home.open(), queue) == addresses_of([first, *last])
-        assert await cold.head(queue, 0, 10) == described([first, *last])
+        assert await scanned(cold, queue) == described([first, *last])
         assert await held(cold, queue) == addresses_of([first, *last])
 
     async def test_the_oldest_message_is_found_behind_too_many_tombstones(self, store, queue, make, clock) -> None:
@@ -69,7 +68,7 @@ class TestTombstones(OnCassandra):
         await fill_with_tombstones(store, queue, make, clock)
         cold = await home.open()
 
-        assert await cold.head(queue, 0, 10) == []
+        assert await scanned(cold, queue) == []
         assert await held(cold, queue) == []
 
     async def test_a_deep_scan_does_not_read_old_tombstones_again(
@@ -101,7 +100,7 @@ class TestTombstones(OnCassandra):
     async def test_a_deep_scan_of_an_empty_queue_does_not_read_its_hundred_marks(self, store, queue, clock):
         clock.advance_ms(HOUR_MS)
         for row in range(store.rows):
-            await store.head(queue, row, 1)
+            await store.marks.advance(queue, row)
         await store.swept()
         read, rows = store.session.read, []
 
@@ -129,7 +128,7 @@ class TestMarks(OnCassandra):
         await cold.marks.load(queue)
 
         assert cold.marks.floor(queue, 0) == at_of_ms(clock.now_ms() - TRAIL_MS)
-        assert await cold.head(queue, 0, 10) == described([kept])
+        assert await scanned(cold, queue) == described([kept])
 
     async def test_many_deletes_move_the_mark_without_anybody_reading(
         self, store: CassandraStore, queue: Queue, make: Maker, clock: ManualClock
@@ -157,7 +156,7 @@ class TestMarks(OnCassandra):
         await store.marks.advance(queue, 0)
 
         assert store.marks.floor(queue, 0) == ids.key_of(oldest.address)
-        assert await store.head(queue, 0, 10) == described([oldest])
+        assert await scanned(store, queue) == described([oldest])
 
     async def test_a_cold_start_begins_where_retention_ends(
         self, store: CassandraStore, queue: Queue, clock: ManualClock
@@ -174,7 +173,7 @@ class TestLateArrivals(OnCassandra):
         """A message stored an hour after its address was made, when the mark is already past it."""
         late = make.message("late")
         clock.advance_ms(HOUR_MS)
-        assert await store.head(queue, 0, 10) == []
+        await store.marks.advance(queue, 0)
         await store.append(queue, [late])
         return late
 
@@ -205,21 +204,19 @@ class TestLateArrivals(OnCassandra):
         cold = await home.open()
 
         for node in (store, cold):
-            assert await node.head(queue, 0, 10) == described([late, young])
             assert await held(node, queue) == addresses_of([late, young])
 
-    async def test_another_node_that_knows_the_mark_hears_of_it_within_a_second(
+    async def test_another_node_that_knows_the_mark_finds_it_too(
         self, store: CassandraStore, queue: Queue, make: Maker, clock: ManualClock, home: CassandraHome
     ) -> None:
         other = await home.open()
         late = make.message("late")
         clock.advance_ms(HOUR_MS)
-        assert await other.head(queue, 0, 10) == []
+        await other.marks.advance(queue, 0)
 
         await store.append(queue, [late])
-        clock.advance_ms(RELOAD_MS)
 
-        assert await other.head(queue, 0, 10) == described([late])
+        assert await scanned(other, queue) == described([late])
 
     async def test_a_moved_message_with_an_old_address_is_found(
         self, store: CassandraStore, queue: Queue, make: Maker, clock: ManualClock
@@ -229,20 +226,20 @@ class TestLateArrivals(OnCassandra):
         await store.append(queue, [message])
         move = moved(make, message)
         clock.advance_ms(HOUR_MS)
-        assert await store.head(target, 0, 10) == []
+        await store.marks.advance(target, 0)
 
         await store.move(queue, target, [move])
 
-        assert await store.head(target, 0, 10) == described([move.message])
+        assert await scanned(store, target) == described([move.message])
 
     async def test_a_deleted_late_arrival_is_no_longer_looked_for_after_a_while(
         self, store: CassandraStore, queue: Queue, clock: ManualClock, home: CassandraHome, late: Message
     ) -> None:
         await store.delete(queue, [late.address])
 
-        assert await store.head(queue, 0, 10) == []
+        assert await scanned(store, queue) == []
         clock.advance_ms(LATE_KEPT_MS)
-        assert await store.head(queue, 0, 10) == []
+        assert await scanned(store, queue) == []
         await store.swept()
         assert await ask(home.options, f"SELECT * FROM late_arrivals WHERE queue_id = {queue.storage_id}") == []
 
@@ -251,7 +248,7 @@ class TestLateArrivals(OnCassandra):
     ) -> None:
         message = make.message()
         clock.advance_ms(HOUR_MS)
-        await store.head(queue, 0, 10)
+        await store.marks.advance(queue, 0)
         await store.append(queue, [message])
         await ask(home.options, f"DELETE FROM late_arrivals WHERE queue_id = {queue.storage_id}")
         cold = await home.open()

@@ -22,7 +22,7 @@ from cqs.store.cassandra.statements import Write
 from cqs.store.interface import Wanted
 from cqs.testing.clock import ManualClock
 from tests.contract.cassandra.home import CassandraHome, OnCassandra, ask
-from tests.contract.store.home import Maker, addresses_of, described, held, purged
+from tests.contract.store.home import Maker, addresses_of, held, purged
 from tests.support.collector import collector_off, gone
 from tests.support.needs import needs
 
@@ -145,11 +145,6 @@ class TestBatches(OnCassandra):
 
         assert await store.read(queue, addresses_of(spread)) == spread[:50]
         assert sorted(await held(store, queue)) == addresses_of(spread[:50])
-        assert [await store.head(queue, row, 5) for row in (0, 49, 50)] == [
-            described(spread[:1]),
-            described(spread[49:50]),
-            [],
-        ]
 
 
 class TestDamageAndPurge(OnCassandra):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Awaitable, Callable, Sequence
-from itertools import accumulate, product
+from itertools import accumulate
 from typing import Any
 from unittest.mock import patch
 
@@ -208,7 +208,4 @@ async def test_reads_that_are_cut_at_samples_miss_and_repeat_nothing(seed: int) 
         for low, high in ((start, end), (0, ids.END)):
             counted = [one.address async for page in rows.scan_acknowledged(queue, low, high) for one in page]
             assert counted == [one for one in stored if low <= one < high]
-        for row, limit in product(messages, (20, 200, 3, 1_000)):
-            head = [one.address for one in await rows.read_head(queue, row, limit, start)]
-            assert head == [one for one in above if ids.row_of(one) == row][:limit]
     await rows.marks.rest()

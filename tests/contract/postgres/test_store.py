@@ -119,7 +119,7 @@ async def test_plans_made_for_an_empty_table_read_no_more_rows_than_they_need(ho
         await store.append(queue, messages)
         await store.read(queue, addresses_of(messages[-1:]))
         await store.describe(queue, addresses_of(messages[-1:]))
-        await store.head(queue, 0, 1)
+        await store._read_page(queue, 0, 1, has_leases=False)
         await store.delete(queue, addresses_of(messages[-1:]))
 
     for _ in range(30):

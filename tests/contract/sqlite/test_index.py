@@ -39,7 +39,7 @@ async def measure_small_queues(home, make, backlog, *, is_older):
         costs[name] = count_bytes_read() - before
         return result
 
-    assert await measure("head", store.head(empty, 0, 10)) == []
+    assert await measure("empty", held(store, empty)) == []
     assert await measure("scan", held(store, small)) == addresses_of(messages)
     assert await measure("oldest", find_oldest(store, (empty, 0), (small, 0))) == {small.uid: messages[0].address}
     await measure("purge", store.save(purged(small)))

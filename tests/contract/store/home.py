@@ -107,5 +107,5 @@ def addresses_of(messages: list[Message]) -> list[int]:
 
 
 def described(messages):
-    """The messages as `head` and `describe` return them."""
+    """The messages as `scan` and `describe` return them."""
     return list(map(Stored.from_message, messages))

@@ -16,7 +16,7 @@ TEXTS = ["", "x", "a\tb\nc\rd", "é", "日本語", "\U0001f980" * 3, "\ufffd", '
 
 
 class StoreContract:
-    """Messages: append, read, delete, move, head, scan, lease, and what survives a restart and a crash."""
+    """Messages: append, read, delete, move, scan, lease, and what survives a restart and a crash."""
 
     @pytest.fixture
     def clock(self) -> ManualClock:
@@ -193,20 +193,18 @@ class StoreContract:
         assert [stored.address for page in pages for stored in page] == addresses_of(messages)
         assert await held(reopened, queue) == addresses_of(messages)
 
-    async def test_head_gives_the_oldest_messages(self, store: Store, queue: Queue, make: Maker) -> None:
+    async def test_a_scan_begins_with_the_oldest_message(self, store: Store, queue: Queue, make: Maker) -> None:
         messages = make.messages(5)
         await store.append(queue, messages[2:])
         await store.append(queue, messages[:2])
 
-        assert await store.head(queue, 0, 3) == described(messages[:3])
-        assert await store.head(queue, 0, 100) == described(messages)
+        assert await scanned(store, queue) == described(messages)
 
-    async def test_heads_and_scans_begin_and_end_at_any_address(self, store, queue, make) -> None:
+    async def test_scans_begin_and_end_at_any_address(self, store, queue, make) -> None:
         messages = make.messages(6)
         await store.append(queue, messages)
         start, end = messages[1].address + 1, messages[5].address
 
-        assert await store.head(queue, 0, 2, start) == described(messages[2:4])
         assert [one async for page in store.scan(queue, start, end) for one in page] == described(messages[2:5])
 
     async def test_describe_tells_of_the_messages_that_exist(self, store, queue, make) -> None:
@@ -215,14 +213,6 @@ class StoreContract:
         await store.delete(queue, [deleted.address])
 
         assert await store.describe(queue, addresses_of(messages)[::-1]) == described([last, first])
-
-    async def test_every_message_is_in_exactly_one_row(self, store: Store, queue: Queue, make: Maker) -> None:
-        messages = make.messages(5)
-        await store.append(queue, messages)
-
-        found = [message for row in range(store.rows) for message in await store.head(queue, row, 100)]
-
-        assert sorted(addresses_of(found)) == addresses_of(messages)
 
     async def test_new_addresses_are_above_the_highest_one(
         self, home: Home, store: Store, queue: Queue, make: Maker

@@ -29,6 +29,8 @@ from __future__ import annotations
 
 import asyncio
 
+from cachetools import FIFOCache
+
 from cqs.clock import Clock
 from cqs.errors import OutcomeUnknown, StoreBehind, StoreUnavailable
 from cqs.store.cassandra.dedup import rows
@@ -59,7 +61,7 @@ class ClaimBatcher:
         self._clock = clock
         self._waiting: dict[tuple[int, int], list[Call]] = {}
         self._tasks: set[asyncio.Task[None]] = set()
-        self._last: dict[int, int | None] = {}
+        self._last: FIFOCache[int, int | None] = FIFOCache(SEQUENCES_KEPT)
 
     async def claim(self, call: Call) -> list[Claim] | Refused:
         """Returns the call's claims, or why it must wait and ask again. Raises StoreUnavailable; any claims that it may
@@ -90,7 +92,8 @@ class ClaimBatcher:
                 if not (late := waiting.pop(0)).answer.done():
                     late.answer.set_exception(StoreBehind(TOO_SLOW))
                 continue
-            batch = _next_batch(waiting)
+            batch = [waiting.pop(0)]
+            _fill_batch(batch, waiting, has_polled=False)
             one = _Round(self._session, self._resolver, self._clock, self._last, batch, waiting)
             try:
                 await one.run()
@@ -101,8 +104,6 @@ class ClaimBatcher:
             if one.backoff_s:
                 await asyncio.sleep(one.backoff_s)
         del self._waiting[key]
-        while len(self._last) > SEQUENCES_KEPT:
-            del self._last[next(iter(self._last))]
 
 
 class _Round:
@@ -113,7 +114,7 @@ class _Round:
         session: Session,
         takeovers: InDoubtResolver,
         clock: Clock,
-        last: dict[int, int | None],
+        last: FIFOCache[int, int | None],
         calls: list[Call],
         later: list[Call],
     ) -> None:
@@ -173,11 +174,8 @@ class _Round:
         scheduler = self._session.scheduler
         since_s = self._calls[0].entered_s if is_first else scheduler.now_s()
         turn = await scheduler.wait_for_turn(Line.CLAIMS, self._queue.storage_id, since_s, WAIT_S_MAX)
-        count = sum(len(call.wanted) for call in self._calls)
-        while is_first and self._later and not self._later[0].has_waited:
-            if (count := count + len(self._later[0].wanted)) > CLAIMS_MAX:
-                break
-            self._calls.append(self._later.pop(0))
+        if is_first:
+            _fill_batch(self._calls, self._later, has_polled=True)
         return turn
 
     async def _poll(self) -> None:
@@ -246,13 +244,11 @@ def _is_young(claim: Found, now_ms: int) -> bool:
     return now_ms < min(claim.claimed_ms + PENDING_MS, claim.expires_ms)
 
 
-def _next_batch(waiting: list[Call]) -> list[Call]:
-    count = taken = 0
-    for call in waiting:
-        count += len(call.wanted)
-        if taken and count > CLAIMS_MAX:
+def _fill_batch(batch: list[Call], waiting: list[Call], *, has_polled: bool) -> None:
+    """Moves the first waiting calls to the batch, up to CLAIMS_MAX. A call that has waited for another node needs the
+    poll, so it does not join after that."""
+    count = sum(len(call.wanted) for call in batch)
+    while waiting and not (has_polled and waiting[0].has_waited):
+        if (count := count + len(waiting[0].wanted)) > CLAIMS_MAX:
             break
-        taken += 1
-    batch = waiting[:taken]
-    del waiting[:taken]
-    return batch
+        batch.append(waiting.pop(0))

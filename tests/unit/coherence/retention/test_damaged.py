@@ -4,6 +4,7 @@ import asyncio
 from contextlib import suppress
 
 import pytest
+from cachetools import FIFOCache
 from structlog.testing import capture_logs
 
 from cqs import ids
@@ -14,7 +15,6 @@ from cqs.service import by_id, queues, revisibility
 from cqs.service.moves import tasks as move_tasks
 from cqs.service.receive import ReceiveRequest, receive
 from cqs.sharding.shard import shard_of
-from cqs.store import damage
 from cqs.store.interface import MoveStatus
 from tests.support.engine import make_bench
 from tests.unit.service.moves.dead_letters import carry_out, newest
@@ -144,7 +144,7 @@ async def test_a_move_task_of_a_fifo_queue_fails_at_it(bench, bodies):
 
 
 async def test_more_than_are_remembered_still_stop_their_groups(bench, monkeypatch):
-    monkeypatch.setattr(damage, "REMEMBERED_MAX", 2)
+    monkeypatch.setattr(bench.store.damage, "_places", FIFOCache(2))
     queue = await bench.create("orders.fifo")
     for group in "abcd":
         await bench.send(queue, "bad", "behind", group=group)

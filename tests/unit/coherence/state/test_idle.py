@@ -55,7 +55,7 @@ async def rest(bench: Bench, periods: int = 3) -> None:
 
 
 def forbid_reads(bench: Bench) -> None:
-    for name in ("scan", "head", "read", "leases"):
+    for name in ("scan", "read", "leases"):
         setattr(bench.store, name, mock.Mock(side_effect=AssertionError(f"store.{name} was called")))
 
 
