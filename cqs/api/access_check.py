@@ -24,7 +24,7 @@ from cqs.topic import Topic, TopicName
 from cqs.util.net import parse_address
 
 _RESOURCE = re.compile(r"(?:arn:aws:(sqs|sns):([a-z0-9-]+):([0-9]{12}):)?([A-Za-z0-9_.-]{1,256}|\*)")
-_OPEN = ' That is with auth = "signed"; a server with auth = "open" checks nothing.'
+_NOTE_IF_OPEN = ' That is with auth = "signed"; a server with auth = "open" checks nothing.'
 
 
 class Resources(NamedTuple):
@@ -63,9 +63,10 @@ async def explain_access(
     named = _RESOURCE.fullmatch(request.resource)
     if named is None:
         raise IdentityError(f"{request.resource[:100]!r} is neither the name nor the ARN of a queue or topic, nor *.")
+    service_of_arn, region, account, name = named.groups("")
     if request.source_ip and parse_address(request.source_ip) is None:
         raise IdentityError(f"{request.source_ip[:100]!r} is not an IP address.")
-    service, row = _find_action(request.action, named[1] or "")
+    service, row = _find_action(request.action, service_of_arn)
     caller = Caller(
         account=user.account,
         user=user.user_name,
@@ -76,8 +77,9 @@ async def explain_access(
             now_ms=now_ms, source_ip=request.source_ip or None, is_secure=request.secure_transport
         ),
     )
-    name = "*" if row.resource == "account" and row.name != "GetNodeStatistics" else named[4]
-    arn = f"arn:aws:{service}:{named[2] or resources.region}:{named[3] or user.account}:{name}"
+    if row.resource == "account" and row.name != "GetNodeStatistics":  # That one may be asked of a single queue.
+        name = "*"
+    arn = f"arn:aws:{service}:{region or resources.region}:{account or user.account}:{name}"
     try:
         if not user.enabled:
             raise AccessDenied(f"{user.user_name} is disabled")
@@ -88,7 +90,8 @@ async def explain_access(
         is_allowed, reason = False, f"No policy in force lets {user.user_name} see this queue of another account"
     if "sns:Subscribe" in list_needed(row.name):
         reason += ". A condition on sns:Protocol or sns:Endpoint may decide otherwise for a given subscriber"
-    return CheckAccessResult(allowed=is_allowed, reason=f"{reason}.{_OPEN if resources.mode is Mode.OPEN else ''}")
+    note = _NOTE_IF_OPEN if resources.mode is Mode.OPEN else ""
+    return CheckAccessResult(allowed=is_allowed, reason=f"{reason}.{note}")
 
 
 def _find_action(text: str, service_of_arn: str) -> tuple[str, Action]:
@@ -107,7 +110,8 @@ def _find_action(text: str, service_of_arn: str) -> tuple[str, Action]:
 async def _explain(resources: Resources, caller: Caller, row: Action, arn: str, home: str) -> str:
     """Returns why the call is allowed. Raises AccessDenied, QueueDoesNotExist."""
     _, _, service, region, account, name = arn.split(":")
-    mode, policy = Mode.ENFORCED if resources.mode is Mode.ENFORCED else Mode.SIGNED, ""
+    mode = Mode.ENFORCED if resources.mode is Mode.ENFORCED else Mode.SIGNED  # An open server answers as a signed one.
+    resource_policy = ""
     by_role = f"The role {caller.role.value} allows {row.name}"
     if row.resource == "server" or (row.name == "GetNodeStatistics" and name == "*"):
         authorize.authorize_server(caller, row.name, home)
@@ -117,11 +121,12 @@ async def _explain(resources: Resources, caller: Caller, row: Action, arn: str, 
         topic = await resources.find_topic(TopicName(account, name))
         topics.authorize(mode, caller, row.name, arn, topic)
         if topic is not None:
-            arn, policy = topic.arn, "" if row.resource == "subscription" else topic.attributes.get("Policy", "")
+            arn = topic.arn
+            resource_policy = "" if row.resource == "subscription" else topic.attributes.get("Policy", "")
     else:
-        planned = Queue(account=account, name=name, region=region, uid=0, created_ms=0, modified_ms=0)
-        queue = await resources.find_queue(planned.key) or planned
-        arn, policy = queue.arn, queue.settings.policy
+        if_created = Queue(account=account, name=name, region=region, uid=0, created_ms=0, modified_ms=0)
+        queue = await resources.find_queue(if_created.key) or if_created
+        arn, resource_policy = queue.arn, queue.settings.policy
         (authorize.authorize_queue if mode is Mode.ENFORCED else authorize.authorize_own_queue)(caller, row.name, queue)
     if account != caller.account:
         by_role += ", and so does the resource's policy"
@@ -131,6 +136,6 @@ async def _explain(resources: Resources, caller: Caller, row: Action, arn: str, 
         return f"{by_role}; {caller.user} has no policy"
     reasons = [
         f"statement {number} of the user's policy allows {one}" if number else f"the resource's policy allows {one}"
-        for one, number in restrictions.explain(caller, row.name, arn, policy if mode is Mode.ENFORCED else "")
+        for one, number in restrictions.explain(caller, row.name, arn, resource_policy if mode is Mode.ENFORCED else "")
     ]
     return f"{by_role}, and {' and '.join(reasons)} on {arn}"

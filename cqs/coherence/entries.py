@@ -1,16 +1,14 @@
 """Builds the cache's record of a message (its entry) from the store's data, and the reverse.
 
-The store keeps a lease for each received message, which says how often it was received and until when it is hidden.
-
-New messages have no lease. Messages that have been in the store for a while are put with their last lease, whoever puts
-them. Without it, a message in flight would become ready:
+A new message has no lease. Any other may have been received, so every path that puts it into the cache must read its
+lease first. Otherwise a message in flight would become ready:
 
     consumer                       this node                              cache
     ────────                       ─────────                              ─────
     receives m, works on it                                               lost; being filled, m not read yet
                                    m is sent again: a duplicate, so
                                    m is put again ──────────────────────► m is ready, and delivered
-                                                                          page of the fill: m, leased … known already
+                                                                          the fill brings m's lease too late
 """
 
 from __future__ import annotations

@@ -41,7 +41,7 @@ class Uploader:
         self._url = url
         self._clock = clock
         self._child: Child | None = None
-        self._is_stopping = self._is_complete = False
+        self._is_stopping = self._has_uploaded_all = False
         self._running: asyncio.Task[None]
         self._logged_failure, self._logged_ms = "", 0
         self.backlog = Backlog()
@@ -69,20 +69,20 @@ class Uploader:
 
     async def __aexit__(self, *_: object) -> None:
         self._is_stopping = True
-        self._say_goodbye()
+        self._ask_to_finish()
         with suppress(TimeoutError):
             await asyncio.wait_for(self._running, STOP_S_MAX)
-        if not self._is_complete:
+        if not self._has_uploaded_all:
             reason = self.backlog.failure or "the storage is slow"
             _log.error("journal_not_uploaded", folder=str(self._folder), bytes=self.backlog.size, reason=reason)
 
     async def _upload(self) -> Sleep | None:
-        """Runs the process, which ends only at the stop or by a failure."""
+        """Runs the process until the server stops. If it ends earlier, that is a failure, and the loop restarts it."""
         failure = await self._run_process()
         if self._is_stopping:
-            self._is_complete = not failure
+            self._has_uploaded_all = not failure
             return DONE
-        self._note(Backlog(self.backlog.size, self.backlog.oldest_ms or self._clock.now_ms(), failure))
+        self._update_backlog(Backlog(self.backlog.size, self.backlog.oldest_ms or self._clock.now_ms(), failure))
         return None
 
     async def _run_process(self) -> str:
@@ -92,32 +92,35 @@ class Uploader:
             self._child = child = Child(
                 "cqs.journal.uploading",
                 [str(self._folder), self._url, str(os.getpid())],
-                on_frame=lambda data: self._note(msgspec.json.decode(data, type=Backlog)),
+                on_frame=lambda data: self._update_backlog(msgspec.json.decode(data, type=Backlog)),
                 ended=ended.put_nowait,
             )
         except OSError as error:
             return f"its process can't be started ({error.strerror})"
         try:
             if self._is_stopping:
-                self._say_goodbye()
+                self._ask_to_finish()
             code = await ended.get()
         finally:
             child.kill()
             self._child = None
         return f"its process ended with exit code {code}" if code else ""
 
-    def _say_goodbye(self) -> None:
+    def _ask_to_finish(self) -> None:
+        """Tells the process to upload the remaining files, and then to exit."""
         if self._child is not None:
             self._child.send(b"goodbye")
 
-    def _note(self, backlog: Backlog) -> None:
+    def _update_backlog(self, backlog: Backlog) -> None:
+        """Keeps the latest report, and logs when an outage begins, changes its reason or ends."""
         now_ms = self._clock.now_ms()
-        is_new = backlog.failure != self._logged_failure and now_ms - self._logged_ms >= NEW_REASON_MS
-        if backlog.failure and (is_new or not self.backlog.failure):
+        is_new_reason = backlog.failure != self._logged_failure and now_ms - self._logged_ms >= NEW_REASON_MS
+        if backlog.failure and (is_new_reason or not self.backlog.failure):
             self._logged_failure, self._logged_ms = backlog.failure, now_ms
             _log.warning("journal_upload_failed", url=self._url, reason=backlog.failure)
         elif self.backlog.failure and not backlog.failure:
             _log.info("journal_upload_resumed", url=self._url)
         self.backlog = backlog
         report_success()
-        report_progress(math.inf if backlog.oldest_ms else 0)  # While files wait, `trouble` tells of a hang.
+        # The supervisor need not watch for a hang while files wait: `trouble` reports their lag.
+        report_progress(math.inf if backlog.oldest_ms else 0)

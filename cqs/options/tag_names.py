@@ -15,14 +15,16 @@ KNOWN = [name.removeprefix(PREFIX) for name in TAGS]
 
 
 def describe_unknown_tags(keys: Iterable[str]) -> list[str]:
-    """Returns a warning, safe to print, for each key that looks like one of ours and has no effect."""
+    """Returns a warning, safe to print, for each unknown key that looks like one of ours: it begins with `cqs:` in any
+    case, or has another character for the colon before a known name."""
     warnings = []
     for key in keys:
         folded = key.strip().lower()
         name = folded[len(PREFIX) :]
         looks_ours = folded.startswith(PREFIX) or (folded.startswith("cqs") and name in KNOWN)
-        if looks_ours and not (name in KNOWN and key == PREFIX + name):
-            hint = "".join(f"; did you mean {PREFIX}{one}?" for one in get_close_matches(name, KNOWN, 1))
+        if looks_ours and key not in TAGS:
+            closest = get_close_matches(name, KNOWN, 1)
+            hint = f"; did you mean {PREFIX}{closest[0]}?" if closest else ""
             warnings.append(f"the tag {key!r} is unknown and has no effect{hint}")
     return warnings
 
@@ -37,14 +39,16 @@ def describe_unused_tags(queue_name: str, tags: Mapping[str, str], *, is_strict:
 
 
 def _list_misfits(queue_name: str, tags: Mapping[str, str]) -> dict[Fits, str]:
-    """Returns the kinds that the queue is not of, each with the end of its warning. The autoscaler's limits also count
-    for a fixed number of shards, where they move producers and say how many shards are wanted."""
+    """Returns the kinds of tag that have no effect on this queue, each with the end of its warning. The autoscaler's
+    tags fit any queue that may have several shards: with a fixed number they still move producers, and say how many
+    shards are wanted."""
     reasons = {}
     if queue_name.endswith(".fifo"):
         reasons[Fits.STANDARD] = "on a FIFO queue"
         reasons[Fits.POOLS] = "on a FIFO queue, which can't be a pool"
     elif POOL.find(tags) != "true":
         reasons[Fits.POOLS] = f"on a queue that is no pool; the tag {POOL.name}=true makes it one"
-    if (SHARDS.find(tags) or (1, 1))[1] == 1:
+    _, shards_max = SHARDS.find(tags) or (1, 1)
+    if shards_max == 1:
         reasons[Fits.AUTOSCALED] = f"on a queue with one shard; the tag {SHARDS.name} allows more"
     return reasons

@@ -160,26 +160,26 @@ class _Rehearsals:
             return
         clock = self.backend.shared_clock or SystemClock()
         self._steps_left, began_s, began_ms = 0, clock.monotonic_s(), clock.now_ms()
-        late = asyncio.get_running_loop().call_later(REHEARSAL_S_MAX, self._publish, StandbyHealth(trouble=_SLOW))
+        late = asyncio.get_running_loop().call_later(REHEARSAL_S_MAX, self._report_health, StandbyHealth(trouble=_SLOW))
         try:
             troubles = [*await _rehearse(self.config, self.backend), self.find_trouble()]
         except CqsError as error:
-            self._publish(StandbyHealth(failure=str(error)))
+            self._report_health(StandbyHealth(failure=str(error)))
         except Exception as error:
-            self._publish(StandbyHealth(failure=f"unexpected {type(error).__name__}"))
+            self._report_health(StandbyHealth(failure=f"unexpected {type(error).__name__}"))
             raise
         else:
             if (took_s := clock.monotonic_s() - began_s) < REHEARSAL_S_MAX:
-                self._publish(StandbyHealth(True, trouble=" ".join(filter(None, troubles)), began_ms=began_ms))
+                self._report_health(StandbyHealth(True, trouble=" ".join(filter(None, troubles)), began_ms=began_ms))
             self._steps_left = round(max(REHEARSE_S, PAUSE_FACTOR * took_s) / RETRY_S)
         finally:
             late.cancel()
 
     def share(self) -> None:
         """Publishes the present state of background work, even if the rehearsals have stopped."""
-        self._publish(self.election.health._replace(trouble=self._trouble))
+        self._report_health(self.election.health._replace(trouble=self._trouble))
 
-    def _publish(self, health: StandbyHealth) -> None:
+    def _report_health(self, health: StandbyHealth) -> None:
         election, self._trouble = self.election, health.trouble
         troubles = health.trouble, *list_failing_work(find_failures(), election)
         health = health._replace(trouble=" ".join(filter(None, troubles)))

@@ -14,7 +14,7 @@ from cqs.sharding.routing import hash_to_shard, locate_producer
 from cqs.sharding.sla import Sla
 
 TARGET = 0.8
-"""A step must leave each shard at most so loaded, or noise would call for the next."""
+"""The highest load that a change may leave on a shard. Nearer the limit, a small swing would cause another change."""
 HOT_RATE = 50
 """Messages a second from which a producer is worth spreading before it reaches a limit."""
 MINOR = 0.05
@@ -40,37 +40,39 @@ def find_spread(load: Load, sla: Sla, writable: int) -> list[str]:
 
 
 def place(layout: Layout, load: Load, sla: Sla, writable: int) -> Placement:
-    """Returns where the producers go if `writable` shards take sends. Producers that `load` does not name follow their
+    """Returns where the producers go if `writable` shards take sends. From the heaviest down, each moves to the
+    emptiest shard if it has lost its place or the move evens the loads. Those that `load` does not name follow their
     hash."""
     weights = {name: sla.weigh(traffic) for name, traffic in load.producers.items()}
-    places = {name: locate_producer(layout, name) for name in sorted(weights, key=lambda name: -weights[name])}
-    named = _add_up(places, weights, layout.writable)
-    levels = [max(0, sla.weigh(load.shards.get(shard, Traffic())) - own) for shard, own in enumerate(named)]
-    if writable != layout.writable:
-        levels = [sum(levels) / writable] * writable
-    spread = dict.fromkeys(find_spread(load, sla, writable), SPREAD)
-    staying = {name: shard for name, shard in places.items() if 0 <= shard < writable} | spread
-    levels = [rest + own for rest, own in zip(levels, _add_up(staying, weights, writable), strict=True)]
-    for name in places:
-        shard, emptiest, weight = staying.get(name), levels.index(min(levels)), weights[name]
-        if shard is None or (shard != SPREAD and _is_worth_moving(levels, shard, weight)):
+    current = {name: locate_producer(layout, name) for name in sorted(weights, key=lambda name: -weights[name])}
+    named = _sum_by_shard(current, weights, layout.writable)
+    unnamed = [max(0, sla.weigh(load.shards.get(shard, Traffic())) - own) for shard, own in enumerate(named)]
+    if writable != layout.writable:  # Their hashes will divide the unnamed producers anew.
+        unnamed = [sum(unnamed) / writable] * writable
+    planned = {name: shard for name, shard in current.items() if 0 <= shard < writable}
+    planned |= dict.fromkeys(find_spread(load, sla, writable), SPREAD)
+    loads = [rest + own for rest, own in zip(unnamed, _sum_by_shard(planned, weights, writable), strict=True)]
+    for name in current:
+        shard, emptiest, weight = planned.get(name), loads.index(min(loads)), weights[name]
+        if shard is None or (shard != SPREAD and _is_worth_moving(loads, shard, weight)):
             if shard is not None:
-                levels[shard] -= weight
-            staying[name] = emptiest
-            levels[emptiest] += weight
-    relocated = {name: shard for name, shard in staying.items() if shard != hash_to_shard(name, writable)}
-    return Placement(relocated, max(levels))
+                loads[shard] -= weight
+            planned[name] = emptiest
+            loads[emptiest] += weight
+    relocated = {name: shard for name, shard in planned.items() if shard != hash_to_shard(name, writable)}
+    return Placement(relocated, max(loads))
 
 
-def _is_worth_moving(levels: list[float], shard: int, weight: float) -> bool:
-    """Returns whether the shard is above the mean, and moving this weight to the emptiest one narrows their gap by a
-    fifth."""
-    return levels[shard] > sum(levels) / len(levels) and 0 < weight <= 0.9 * (levels[shard] - min(levels))
+def _is_worth_moving(loads: list[float], shard: int, weight: float) -> bool:
+    """Returns whether the shard is above the mean, and moving this weight to the emptiest one narrows their gap. A
+    weight of nearly the whole gap stays, since it would only swap the two loads."""
+    return loads[shard] > sum(loads) / len(loads) and 0 < weight <= 0.9 * (loads[shard] - min(loads))
 
 
-def _add_up(places: dict[str, int], weights: dict[str, float], count: int) -> list[float]:
-    levels = [sum(weights[name] for name, shard in places.items() if shard == SPREAD) / count] * count
+def _sum_by_shard(places: dict[str, int], weights: dict[str, float], count: int) -> list[float]:
+    """Returns the load that these producers put on each of `count` shards."""
+    loads = [sum(weights[name] for name, shard in places.items() if shard == SPREAD) / count] * count
     for name, shard in places.items():
         if shard != SPREAD:
-            levels[shard] += weights[name]
-    return levels
+            loads[shard] += weights[name]
+    return loads

@@ -48,8 +48,9 @@ class StoreScans:
     """Yields all of a queue's stored messages. When repeated, it also finds those that arrived below the low-water
     marks."""
     filter_confirmed: FilterConfirmed = _confirm_all
-    """Returns which of a FIFO queue's stored messages may be delivered. A message whose send had an unknown outcome may
-    not, until it is decided that it counts as sent. Raises StoreUnavailable, OutcomeUnknown."""
+    """Returns which of a FIFO queue's stored messages may be delivered. If a send's outcome was unknown, a retry may
+    still replace its message, so that is left out until the store has settled which one counts. Raises
+    StoreUnavailable, OutcomeUnknown."""
     read_underreplicated: ReadUnderreplicated = _read_nothing
     """Returns messages that count as sent and that `read` did not find because few replicas have them. Never raises."""
     scan_in_flight: Callable[[Queue, int], AsyncIterator[list[Stored]]] | None = None
@@ -65,5 +66,5 @@ class StoreScans:
     find_leases: Callable[[Queue, Sequence[int]], Awaitable[list[Lease | None]]] | None = None
     """A cheaper `leases`, which may also return those of deleted messages. None = the store has none."""
     recheck_leases: Callable[[Queue, Sequence[Lease]], Awaitable[list[Lease | None]]] | None = None
-    """A cheaper one still, for unexpired leases that were written just after `find_leases`. It returns each, or a
-    concurrent one that has replaced it, unless that has a timeout which the queue's other leases lack."""
+    """Like `find_leases` but cheaper, to check unexpired leases that were written just after it. Returns each lease, or
+    the concurrent one that has replaced it. It may miss one whose timeout no other lease of the queue has."""

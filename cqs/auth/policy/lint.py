@@ -28,6 +28,7 @@ _ASKED_OF_RESOURCE = {
     for service, rows, kinds in (("sqs", SQS, ("queue",)), ("sns", SNS, ("topic", "subscription")))
 }
 """The permissions about which each action asks the policy of its queue or topic."""
+_ARN_FIELDS = ("arn", "partition", "service", "region", "account", "name")
 _NOBODY, _TOPICS = Caller(account=""), Caller(account="", service=SERVICE)
 
 
@@ -63,9 +64,16 @@ def check_resource_policy(text: str, arn: str, principals: Collection[str] | Non
     ]
 
 
+def _split_arn(pattern: Glob) -> dict[str, str]:
+    """Returns the ARN's fields by name. A pattern may lack the last ones, since a `*` also matches colons."""
+    return dict(zip(_ARN_FIELDS, pattern.text.split(":"), strict=False))
+
+
 def _check_accounts(deny: Statement, own: str, accounts: Collection[str] | None) -> Iterator[str]:
-    arns = [one.text.split(":") for one in deny.resources if not is_foreign("Resource", one.text)]
-    for account in () if deny.is_not_resource else sorted({parts[4] for parts in arns if len(parts) > 4}):
+    if deny.is_not_resource:
+        return
+    arns = [_split_arn(one) for one in deny.resources if not is_foreign("Resource", one.text)]
+    for account in sorted({arn["account"] for arn in arns if "account" in arn}):
         if not any(map(Glob(account).matches, (own, *(accounts or ())))):
             lack = "is not the user's" if accounts is None else "this server does not have"
             yield f"names the account {account}, which {lack}, so that ARN matches nothing in {own}"
@@ -84,10 +92,12 @@ def _check_user_deny(deny: Statement, raw: parser.Json) -> Iterator[str]:
 def _suits(resource: Glob, permission: str) -> bool:
     """Returns whether the pattern may match an ARN on which this permission is checked. A listing is checked on an ARN
     with the name `*`."""
-    parts = resource.text.split(":")
-    if len(parts) > 2 and not Glob(parts[2]).matches(permission[:3]):
-        return len(parts) < 6 and "*" in parts[1] + parts[2]
-    return len(parts) < 6 or _ASKED_OF_USER[permission].resource != "account" or Glob(parts[5]).matches("*")
+    arn, service = _split_arn(resource), permission.partition(":")[0]
+    is_short = "name" not in arn
+    if "service" in arn and not Glob(arn["service"]).matches(service):
+        return is_short and "*" in arn["partition"] + arn["service"]  # That `*` may cover the real service.
+    is_listing = _ASKED_OF_USER[permission].resource == "account"
+    return is_short or not is_listing or Glob(arn["name"]).matches("*")
 
 
 def _check_resource_deny(deny: Statement, arn: str, principals: Collection[str] | None) -> Iterator[str]:

@@ -26,7 +26,7 @@ NOISY_SHARE = 0.1
 NOISY_IN_FLIGHT_MIN = 30
 NOISY_BUSY_MS_MIN = 60_000
 """Processing time (message-milliseconds) below which no tenant is noisy."""
-WINDOW_MS = 300_000
+BUSY_WINDOW_MS = 300_000
 
 
 class BusyMeter:
@@ -37,7 +37,7 @@ class BusyMeter:
     def __init__(self, in_flight: int, now_ms: int) -> None:
         self.in_flight = in_flight
         self._since_ms = now_ms
-        self._window = now_ms // WINDOW_MS
+        self._window = now_ms // BUSY_WINDOW_MS
         self._busy_ms = 0
         self._earlier_ms = 0
 
@@ -49,17 +49,17 @@ class BusyMeter:
     def busy_ms(self, now_ms: int) -> float:
         """Returns the processing time of the last five minutes."""
         self._settle(now_ms)
-        past = min(1.0, max(0.0, now_ms / WINDOW_MS - self._window))
+        past = min(1.0, max(0.0, now_ms / BUSY_WINDOW_MS - self._window))
         return self._busy_ms + self._earlier_ms * (1.0 - past)
 
     def _settle(self, now_ms: int) -> None:
-        window = now_ms // WINDOW_MS
+        window = now_ms // BUSY_WINDOW_MS
         if window > self._window:
-            start_ms = window * WINDOW_MS
+            start_ms = window * BUSY_WINDOW_MS
             if window == self._window + 1:
                 self._earlier_ms = self._busy_ms + self.in_flight * (start_ms - self._since_ms)
             else:
-                self._earlier_ms = self.in_flight * WINDOW_MS
+                self._earlier_ms = self.in_flight * BUSY_WINDOW_MS
             self._busy_ms, self._since_ms, self._window = 0, start_ms, window
         if now_ms > self._since_ms:
             self._busy_ms += self.in_flight * (now_ms - self._since_ms)

@@ -1,12 +1,15 @@
 """Decides whose turn it is in a pool, a queue whose tenants take turns (the QuiCK paper's top-level queue).
 
 A zone is a message group, and its tenant is the group id up to the first `/`. Tenants wait in one line, and each
-tenant's zones in another. A pointer is a place in such a line.
+tenant's zones in another. A pointer is a place in such a line: bytes that sort in the order of service.
 
     tenants   initech   acme   hooli          by virtual time, then by arrival
                 │        │       │
     zones     user-2   user-17  ...           each tenant's, by arrival
                        user-90
+
+    a tenant's pointer   virtual time │ arrival number │ tenant's path
+    a zone's pointer     tenant's path │ arrival number │ rest of the zone's path
 
 Only what can be served has a pointer: a zone with a ready message and below its limit; a tenant with such a zone, not
 paused, and below its limits. So the head of the line is always the answer, whatever else the pool holds.
@@ -26,40 +29,40 @@ from cqs.pool import Limits, Pool
 
 STRIDE = 55_440
 """The virtual time between two turns of a tenant of weight 1. It is divisible by every weight up to 12."""
-WINDOW_MS = 1_000
-_TIME_BYTES, _TURN_BYTES = 7, 6
+RATE_WINDOW_MS = 1_000
+_TIME_BYTES, _ARRIVAL_BYTES = 7, 6
 
 
 class Pointers:
     """Decides which tenant and zone of a pool is served next, within their weights and limits. Tenants and zones are
-    given as paths (`cqs.cache.paths`). `ready` and `in_flight` are the pool's own sets; after each change to them the
-    zone must be offered."""
+    given as paths (`cqs.cache.paths`). `ready` and `in_flight` are the pool's own sets; call `offer` after each change
+    to them."""
 
     def __init__(self, pool: Pool, ready: SortedSet, in_flight: SortedSet) -> None:
         self.pool = pool
         self._default_limits = pool.get_limits("")
         """The limits of every tenant, as long as no tenant has its own."""
         self.tenants, self.zones = SortedSet(), SortedSet()
-        self.windows = Deadlines()
+        self.rate_windows = Deadlines()
         self._ready, self._in_flight = ready, in_flight
-        self._by_path: dict[bytes, bytes] = {}
+        self._pointer_by_path: dict[bytes, bytes] = {}
         self._delivered: dict[bytes, int] = {}
-        self._turn = self._virtual_time = 0
+        self._arrivals = self._virtual_time = 0
 
     def __len__(self) -> int:
-        return len(self._by_path)
+        return len(self._pointer_by_path)
 
     def head(self) -> bytes | None:
         """Returns the zone whose turn it is."""
         first = self.tenants.first()
-        return None if first is None else self.list_zones(first[_TIME_BYTES + _TURN_BYTES :], 1)[0]
+        return None if first is None else self.list_zones(first[_TIME_BYTES + _ARRIVAL_BYTES :], 1)[0]
 
     def list_zones(self, tenant: bytes, limit: int) -> list[bytes]:
         """Returns the tenant's first zones in line."""
-        return [tenant + pointer[len(tenant) + _TURN_BYTES :] for pointer in self.zones.page(tenant, b"", limit)]
+        return [tenant + pointer[len(tenant) + _ARRIVAL_BYTES :] for pointer in self.zones.page(tenant, b"", limit)]
 
     def can_serve(self, zone: bytes) -> bool:
-        return zone in self._by_path and cut_tenant(zone) in self._by_path
+        return zone in self._pointer_by_path and cut_tenant(zone) in self._pointer_by_path
 
     def offer(self, zone: bytes) -> None:
         """Puts the zone and its tenant in line if they can be served, and takes them out if not. A pointer that is
@@ -67,14 +70,14 @@ class Pointers:
         tenant, limit = cut_tenant(zone), self.pool.zone_concurrency
         if self._ready.first(zone) is None or (limit and self._in_flight.count(zone) >= limit):
             self._withdraw(self.zones, zone)
-        elif zone not in self._by_path:
-            self._enter(self.zones, zone, tenant + self._next_turn() + zone[len(tenant) :])
+        elif zone not in self._pointer_by_path:
+            self._enter(self.zones, zone, tenant + self._number_arrival() + zone[len(tenant) :])
         self._offer_tenant(tenant)
 
     def end_turn(self, zone: bytes) -> None:
         """Ends the turn of the zone at the head: the next `offer` puts it and its tenant at the back."""
         tenant = cut_tenant(zone)
-        self._virtual_time = int.from_bytes(self._by_path[tenant][:_TIME_BYTES])
+        self._virtual_time = int.from_bytes(self._pointer_by_path[tenant][:_TIME_BYTES])
         self._withdraw(self.zones, zone)
         self._withdraw(self.tenants, tenant)
 
@@ -83,21 +86,21 @@ class Pointers:
         tenant = cut_tenant(zone)
         if self._get_limits(tenant).rate:
             if tenant not in self._delivered:
-                self.windows.add(tenant, now_ms + WINDOW_MS)
+                self.rate_windows.add(tenant, now_ms + RATE_WINDOW_MS)
             self._delivered[tenant] = self._delivered.get(tenant, 0) + 1
 
     def close_windows(self, now_ms: int, limit: int) -> int:
         """Ends up to `limit` rate windows that are over. Returns an upper bound on the messages that this unblocks."""
         unblocked = 0
-        for tenant in self.windows.pop_due(now_ms, limit):
+        for tenant in self.rate_windows.pop_due(now_ms, limit):
             del self._delivered[tenant]
             if self._offer_tenant(tenant):
                 unblocked += self._get_limits(tenant).rate or 1
         return unblocked
 
     def configure(self, pool: Pool) -> None:
-        """Applies new settings of the pool. Tenants whose own limits changed line up anew. Only zones with messages in
-        flight can be at a default limit."""
+        """Applies new settings of the pool. Tenants whose own limits changed line up anew. A changed default can only
+        free or block those with messages in flight, so their zones are offered again."""
         old, self.pool = self.pool.tenants, pool
         self._default_limits = pool.get_limits("")
         changed = [name for name in old.keys() | pool.tenants.keys() if old.get(name) != pool.tenants.get(name)]
@@ -121,23 +124,23 @@ class Pointers:
             or (limits.rate and self._delivered.get(tenant, 0) >= limits.rate)
         ):
             self._withdraw(self.tenants, tenant)
-        elif tenant not in self._by_path:
+        elif tenant not in self._pointer_by_path:
             time = self._virtual_time + STRIDE // limits.weight
-            self._enter(self.tenants, tenant, time.to_bytes(_TIME_BYTES) + self._next_turn() + tenant)
+            self._enter(self.tenants, tenant, time.to_bytes(_TIME_BYTES) + self._number_arrival() + tenant)
             return True
         return False
 
     def _get_limits(self, tenant: bytes) -> Limits:
         return self.pool.get_limits(decode_name(tenant)) if self.pool.tenants else self._default_limits
 
-    def _next_turn(self) -> bytes:
-        self._turn += 1
-        return self._turn.to_bytes(_TURN_BYTES)
+    def _number_arrival(self) -> bytes:
+        self._arrivals += 1
+        return self._arrivals.to_bytes(_ARRIVAL_BYTES)
 
     def _enter(self, line: SortedSet, path: bytes, pointer: bytes) -> None:
-        self._by_path[path] = pointer
+        self._pointer_by_path[path] = pointer
         line.add(pointer)
 
     def _withdraw(self, line: SortedSet, path: bytes) -> None:
-        if (pointer := self._by_path.pop(path, None)) is not None:
+        if (pointer := self._pointer_by_path.pop(path, None)) is not None:
             line.remove(pointer)

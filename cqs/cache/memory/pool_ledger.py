@@ -125,5 +125,5 @@ class PoolLedger(Ledger):
             self.zones.delay(entry)
 
     def _list_deadlines(self) -> list[int]:
-        times = self.zones.pointers.windows.next_ms, self.zones.reservations.next_ms
+        times = self.zones.pointers.rate_windows.next_ms, self.zones.reservations.next_ms
         return [at_ms for at_ms in times if at_ms is not None]

@@ -117,7 +117,7 @@ class HomeCache:
         if await self._is_here(shard):
             return await self._cache.hide(shard, ticket, until_ms, may_shorten)
         _refuse_fifo(shard)
-        await self._mark(shard)
+        await self._mark_dirty(shard)
         raise CacheUnavailable("Another data centre serves this queue.")
 
     async def adopt(self, shard: Shard, leased: Entry, number: int) -> Outcome:
@@ -156,7 +156,7 @@ class HomeCache:
     async def redelay(self, shard: Shard, delay_ms: int) -> None:
         await self._cache.redelay(shard, delay_ms)
         if not await self._is_here(shard):
-            await self._mark(shard)
+            await self._mark_dirty(shard)
 
     async def peek(self, shard: Shard, state: State, after: int | None, limit: int) -> Page:
         return await self._cache.peek(shard, state, after, limit)
@@ -197,7 +197,7 @@ class HomeCache:
     async def postpone(self, shard: Shard, ticket: Ticket, until_ms: int, is_counted: bool = True) -> Outcome:
         if await self._is_here(shard):
             return await self._cache.postpone(shard, ticket, until_ms, is_counted)
-        await self._mark(shard)
+        await self._mark_dirty(shard)
         raise CacheUnavailable("Another data centre serves this queue.")
 
     async def list_backlogs(
@@ -227,9 +227,9 @@ class HomeCache:
         shard's home is this data centre."""
         if shard.is_fifo and self._homes.is_known_here(shard):
             raise CacheUnavailable("It is not certain that this data centre still serves this queue. Try again.")
-        await self._mark(shard)
+        await self._mark_dirty(shard)
 
-    async def _mark(self, shard: Shard) -> None:
+    async def _mark_dirty(self, shard: Shard) -> None:
         try:
             await self._homes.mark(shard)
         except (StoreUnavailable, OutcomeUnknown) as error:

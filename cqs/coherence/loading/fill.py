@@ -30,7 +30,7 @@ import msgspec
 import structlog
 
 from cqs.cache.interface import Residency, Taken, TakeRequest
-from cqs.cache.memory.pointers import WINDOW_MS
+from cqs.cache.memory.pointers import RATE_WINDOW_MS
 from cqs.cache.overflow import Notes, Overflow
 from cqs.coherence.entries import to_entry
 from cqs.coherence.evidence.fault_recorder import FaultRecorder
@@ -173,7 +173,7 @@ class Filler(Mechanism):
         self.idle.begin(nonempty)
         self.faults.note_restart(nonempty, last_run_ms)
         if not is_waiting:
-            self._rates_due_s = self.clock.monotonic_s() + WINDOW_MS / 1_000
+            self._rates_due_s = self.clock.monotonic_s() + RATE_WINDOW_MS / 1_000
         for queue in nonempty:
             if not is_waiting:
                 self.activity.add(queue)

@@ -101,10 +101,10 @@ class FifoPath(Mechanism):
             self.listener.deduplicated(queue, duplicates)
         if not self.cluster.is_standalone:
             for (queue, _), own in zip(wanted, claims, strict=True):
-                await self._wait_for_mark(queue, own)
+                await self._wait_for_dirty_mark(queue, own)
         return [claim for own in claims for claim in own]
 
-    async def _wait_for_mark(self, queue: Queue, claims: Sequence[Claim]) -> None:
+    async def _wait_for_dirty_mark(self, queue: Queue, claims: Sequence[Claim]) -> None:
         shard = shard_of(queue)
         is_unmarked = shard in self.dirty and shard not in self.marks.own
         if is_unmarked and self.dirty.has_any(shard, [claim.address for claim in claims]):

@@ -1,5 +1,5 @@
-"""The workers (Algorithm 3 of the QuiCK paper) take jobs from the manager, have them run, and report their outcomes.
-The manager holds each received job's lease, which hides the job from other consumers.
+"""The workers (Algorithm 3 of the QuiCK paper) take jobs from the manager, have them run, and report their outcomes. A
+job that has failed comes once more, with `lease.failed` set, and then its failure hooks run instead of its handler.
 
 A job is interrupted when its time is up, its lease is lost, or the grace period ends. Its lease ends there and then.
 A thread can't be stopped, and an async handler may ignore its cancellation. Such a handler is abandoned: its worker
@@ -44,7 +44,7 @@ class Workers:
         self._context = contextvars.copy_context()
         self._running: dict[Lease, asyncio.Task[None]] = {}
         self._abandoned: dict[Lease, asyncio.Task[None]] = {}
-        self._has_ended = asyncio.Event()
+        self._is_idle = asyncio.Event()
         metrics.abandoned.set_function(lambda: len(self._abandoned))
 
     def start_waiting(self) -> None:
@@ -53,7 +53,7 @@ class Workers:
             lease.started_s = time.monotonic()
             self._running[lease] = self._loop.create_task(self._work(lease), context=self._context.copy())
         if not self._running and not self._manager.has_waiting_hooks:
-            self._has_ended.set()
+            self._is_idle.set()
 
     def list_running(self) -> list[Lease]:
         """Returns the leases of the running jobs, including abandoned ones. May be called from any thread."""
@@ -67,7 +67,7 @@ class Workers:
 
     async def finish(self, grace_s: float) -> None:
         """Waits for the running jobs; those that take longer are interrupted and given back."""
-        await self._wait(grace_s)
+        await self._wait_until_idle(grace_s)
         for lease in self._running:
             _log.warning(
                 "job_interrupted",
@@ -77,16 +77,17 @@ class Workers:
             )
             self._manager.end(lease, GIVEN_BACK)
             self.interrupt(lease)
-        await self._wait(CANCEL_S_MAX)
+        await self._wait_until_idle(CANCEL_S_MAX)
 
-    async def _wait(self, wait_s: float) -> None:
+    async def _wait_until_idle(self, wait_s: float) -> None:
         if self._running or self._manager.has_waiting_hooks:
-            self._has_ended.clear()
-            limit = self._loop.call_later(wait_s, self._has_ended.set)
-            await self._has_ended.wait()
+            self._is_idle.clear()
+            limit = self._loop.call_later(wait_s, self._is_idle.set)
+            await self._is_idle.wait()
             limit.cancel()
 
     async def _work(self, lease: Lease) -> None:
+        """Runs one job. Its timeout counts from `started_s`, so each wait before the handler moves that on."""
         handler = lease.handler
         results = None if lease.failed else handler.hooks.results
         if results and not handler.is_expired(lease.body, time.time() * 1_000):
@@ -107,7 +108,8 @@ class Workers:
         finally:
             if limit is not None:
                 limit.cancel()
-            if was_abandoned := self._running.pop(lease, None) is None:
+            was_abandoned = self._running.pop(lease, None) is None
+            if was_abandoned:
                 del self._abandoned[lease]
             took_s = time.monotonic() - lease.started_s
             if not lease.failed:
@@ -128,6 +130,7 @@ class Workers:
             self._manager.end(lease, judge(lease.handler, lease.job, error))
 
     def _abandon(self, lease: Lease) -> None:
+        """Stops waiting for a handler. Calls `on_stuck` if too many are abandoned, or their task stays blocked."""
         if lease not in self._running:
             return
         if len(self._abandoned) >= ABANDONED_MAX:

@@ -58,6 +58,7 @@ async def cancel(engine: Engine, queue: Queue, wanted: Sequence[Wanted]) -> Sequ
     """Deletes the wanted messages durably unless they are in flight, and returns the outcome for each. If only some
     shards fail, only their entries are errors. Raises UnsupportedOperation, and as `Pools.cancel`."""
     require_pool(queue)
+    # A job's id is first tried as an address; 0 is the address of no message.
     indexed = [(ids.parse(one.text.lower()) or 0) if isinstance(one, JobId) else one for one in wanted]
     results = list(await _cancel_indexed(engine, queue, indexed))
     missed = {
@@ -68,9 +69,10 @@ async def cancel(engine: Engine, queue: Queue, wanted: Sequence[Wanted]) -> Sequ
     for zone in {one.zone for one in missed.values()}:
         texts = {index: one.text for index, one in missed.items() if one.zone == zone}
         async with engine.topics.locks["search", queue.account]:  # Each holds a page of bodies.
-            found, is_sure = await search(engine, queue, texts.values(), zone)
-        for index in () if is_sure else texts:
-            results[index] = Cancellation.UNKNOWN
+            found, is_complete = await search(engine, queue, texts.values(), zone)
+        if not is_complete:  # Those that were found get their outcome below.
+            for index in texts:
+                results[index] = Cancellation.UNKNOWN
         if addresses := {index: found[text].message.address for index, text in texts.items() if text in found}:
             outcomes = await _cancel_indexed(engine, queue, list(addresses.values()))
             for index, outcome in zip(addresses, outcomes, strict=True):

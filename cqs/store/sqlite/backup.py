@@ -81,7 +81,7 @@ class SqliteBackups:
                 )
             check(contents)
             _add_seal(partial)
-        self._mark(file, began_ms)
+        self._record_backup_time(file, began_ms)
         return contents
 
     def restore(
@@ -143,7 +143,7 @@ class SqliteBackups:
             f"{file.name} away, or choose another name."
         )
 
-    def _mark(self, file: Path, began_ms: int) -> None:
+    def _record_backup_time(self, file: Path, began_ms: int) -> None:
         mark = self._folder / MARK_NAME
         try:
             mark.touch(FILE_MODE)

@@ -173,6 +173,6 @@ def test_a_new_reason_within_an_outage_is_logged_but_not_too_often(tmp_path):
     uploader = Uploader(tmp_path, "s3://journal", clock := ManualClock())
     with capture_logs() as log:
         for failure in "abcccc":
-            uploader._note(Backlog(1, 1, failure))
+            uploader._update_backlog(Backlog(1, 1, failure))
             clock.advance_ms(NEW_REASON_MS // 2)
     assert [one["reason"] for one in log] == ["a", "c"]

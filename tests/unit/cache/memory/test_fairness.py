@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from cqs.cache.memory.fairness import NOISY_BUSY_MS_MIN, NOISY_IN_FLIGHT_MIN, WINDOW_MS, BusyMeter, is_noisy
+from cqs.cache.memory.fairness import BUSY_WINDOW_MS, NOISY_BUSY_MS_MIN, NOISY_IN_FLIGHT_MIN, BusyMeter, is_noisy
 
-START_MS = 1_000 * WINDOW_MS
+START_MS = 1_000 * BUSY_WINDOW_MS
 
 
 def verdict(own: BusyMeter, total: BusyMeter, now_ms: int, *, backlog: int = 1) -> bool:
@@ -70,16 +70,16 @@ def test_processing_time_fades_through_the_next_window() -> None:
     meter = BusyMeter(10, START_MS)
     meter.change(-10, START_MS + 60_000)
 
-    assert meter.busy_ms(START_MS + WINDOW_MS) == 600_000
-    assert meter.busy_ms(START_MS + WINDOW_MS + WINDOW_MS // 2) == 300_000
-    assert meter.busy_ms(START_MS + 2 * WINDOW_MS) == 0
+    assert meter.busy_ms(START_MS + BUSY_WINDOW_MS) == 600_000
+    assert meter.busy_ms(START_MS + BUSY_WINDOW_MS + BUSY_WINDOW_MS // 2) == 300_000
+    assert meter.busy_ms(START_MS + 2 * BUSY_WINDOW_MS) == 0
 
 
 @pytest.mark.parametrize("windows", [1, 2, 3, 50])
 def test_steady_load_measures_one_window_of_work(windows: int) -> None:
     meter = BusyMeter(4, START_MS)
 
-    assert meter.busy_ms(START_MS + windows * WINDOW_MS) == 4 * WINDOW_MS
+    assert meter.busy_ms(START_MS + windows * BUSY_WINDOW_MS) == 4 * BUSY_WINDOW_MS
 
 
 def test_clock_that_steps_back_adds_and_loses_nothing() -> None:
