@@ -158,7 +158,7 @@ async def test_a_server_of_a_pair_stays_behind_the_clock_of_the_next_and_still_p
 async def test_a_failed_read_is_logged_and_repeated_and_records_nothing(watch):
     node = await watch()
     (address,) = await send_spaced(node.bench, await node.bench.create("orders"), 1)
-    node.bench.store.fail("head", StoreUnavailable("away"))
+    node.bench.store.fail("_read_first", StoreUnavailable("away"))
 
     with capture_logs() as logs:
         assert await node.step() == {}
