@@ -91,7 +91,7 @@ def main() -> None:
     parser.add_argument("--seconds", type=float, default=5.0, help="of a window (default: %(default)s)")
     parser.add_argument("--warm-up", type=float, default=60.0, help="seconds of it (default: %(default)s)")
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--retry-dedup", action="store_true", help="turn this setting on in the own tree")
+    parser.add_argument("--retry-dedup", action="store_true", help="turn this setting on in the own tree, and off in the other")
     options = parser.parse_args()
     if min(options.seconds, options.warm_up, options.rounds) <= 0:
         parser.error("give seconds, a warm-up and rounds above 0")
@@ -100,9 +100,9 @@ def main() -> None:
     trees = {"own": downloads.ROOT} | ({"other": options.against} if options.against else {})
     rounds: dict[str, dict[str, list[Figures]]] = {load: {name: [] for name in trees} for load in options.loads}
     with Ring(tuning=Tuning(heap_min="2g", heap_max="2g")) as ring, ExitStack() as stack:
-        settings = {"own": ["--retry-dedup", "on"] if options.retry_dedup else [], "other": []}
+        settings = {"own": ["--retry-dedup", "on"], "other": ["--retry-dedup", "off"]} if options.retry_dedup else {}
         deployments = {
-            name: stack.enter_context(deploy(ring, name, tree, *settings[name])) for name, tree in trees.items()
+            name: stack.enter_context(deploy(ring, name, tree, *settings.get(name, ()))) for name, tree in trees.items()
         }
         for load in rounds:
             measure(deployments["own"], load, options.warm_up / len(rounds))

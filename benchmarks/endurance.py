@@ -110,7 +110,7 @@ def build_cluster(folder: Path, cassandra_nodes: int, is_retry_dedup_on: bool) -
     cluster = Cluster({"dc1": Share(cassandra_nodes, redis=2, api=2)}, tuning, folder)
     for node in cluster.apis:
         node.arguments += ["--journal", "full", "--journal-node", node.name, "--journal-file-age", "30s"]
-        node.arguments += ["--retry-dedup", "on" if is_retry_dedup_on else "off"]
+        node.arguments += [] if is_retry_dedup_on else ["--retry-dedup", "off"]
     return cluster
 
 

@@ -1,4 +1,4 @@
-"""The records by which a cluster recognizes a repeated send (`cqs.coherence.retries.repeated_sends`).
+"""The records by which a cluster recognizes a repeated send (`cqs.coherence.retries.cluster`).
 
     key      queue (8) │ invocation's key (16)
     record   size (1) │ address (16) │ attempt (1) │ stage (1) │ shard (2) │ unless both are 0: origin (16) │ took (2)
@@ -16,12 +16,12 @@ from __future__ import annotations
 import struct
 from collections.abc import Iterable, Iterator
 from enum import IntEnum
+from typing import Protocol
 
 import msgspec
 
 from cqs.cache.interface import Entry
 from cqs.invocation import WINDOW_MS, Invocation
-from cqs.message import Message
 from cqs.sharding.shard import Shard, find_first
 
 _SHORT_ITEM, _LONG_ITEM = struct.Struct(">BB16sBBH"), struct.Struct(">BB16sBBH16sH")
@@ -37,13 +37,13 @@ FIRSTS_MS, REPEATS_MS = WINDOW_MS, 3_600_000
 """The periods of the two tables."""
 FIRSTS_GENERATIONS, REPEATS_GENERATIONS = 5, 2
 FIRSTS_DIVISOR, REPEATS_DIVISOR = 25, 40
-"""A generation may use this part of the budget for contents: all together, a quarter."""
+"""A generation may use this part of the budget for contents, or of a server's free memory: all together, a quarter."""
 BUDGET_BYTES_MIN = 1_000_000
 """Stands in for a smaller budget."""
 
 
 class Stage(IntEnum):
-    """Says how far one attempt's copy has come. Only the sender of a repeat chooses among the last three, once."""
+    """Says how far one attempt's copy has come. Only its sender chooses among the last three, once."""
 
     UNCERTAIN = 0
     """It may not be stored."""
@@ -53,7 +53,7 @@ class Stage(IntEnum):
     REPLACING = 3
     """It stays, and the copies of earlier attempts are not needed."""
     WITHDRAWN = 4
-    """It is not needed, since an earlier attempt is stored."""
+    """It is not needed, since an earlier attempt is stored, or the store has refused it."""
 
 
 class Copy(msgspec.Struct, frozen=True, gc=False, order=True):
@@ -74,7 +74,16 @@ class SentEntry(Entry, gc=False, kw_only=True):
     invocation: Invocation | None = None
 
 
-def encode(shard: Shard, messages: Iterable[Message | SentEntry], stage: Stage, took_ms: int = 0) -> list[bytes]:
+class Addressed(Protocol):
+    """A message or an entry, with the attempt that has sent it."""
+
+    @property
+    def address(self) -> int: ...
+    @property
+    def invocation(self) -> Invocation | None: ...
+
+
+def encode(shard: Shard, messages: Iterable[Addressed], stage: Stage, took_ms: int = 0) -> list[bytes]:
     """Returns the key and record of each message, or b"" for one without an invocation."""
     queue, number = find_first(shard).storage_id.to_bytes(8), shard.number
     return [

@@ -44,8 +44,10 @@ from cqs.coherence.recovery.without_cache import WithoutCache
 from cqs.coherence.retention.clock_guard import ClockGuard
 from cqs.coherence.retention.damaged import DamagedMessages
 from cqs.coherence.retention.expiry import Expiry
+from cqs.coherence.retries.cluster import ClusterRetries
+from cqs.coherence.retries.interface import Retries
+from cqs.coherence.retries.local import LocalRetries
 from cqs.coherence.retries.originals import Originals
-from cqs.coherence.retries.repeated_sends import RepeatedSends
 from cqs.coherence.retries.replaced_copies import ReplacedCopies
 from cqs.coherence.shared import Shared
 from cqs.coherence.state.dirty_marks import DirtyMarks
@@ -78,6 +80,7 @@ class Coherence:
     transfer: Transfer
     dead_letters: DeadLetters
     router: ShardRouter
+    retries: Retries
     # The queues, and what the cache and the store have of them.
     registry_sync: RegistrySync
     activity: Activity
@@ -140,8 +143,12 @@ class Coherence:
         deadlines = self.deadlines = Deadlines(shared, guard, idle, filler, leases)
         cross_dc = self.cross_dc = CrossDatacenter(shared, entries, epochs, windows, filler)
         updates = self.updates = CacheUpdates(shared, epochs, marks, filler, leases, idle, missing)
-        is_dedup_on = is_retry_dedup_on and not cluster.is_standalone
-        repeats = self.repeats = RepeatedSends(shared, intents, sync, updates, is_dedup_on)
+        retries, records = Retries(shared), None
+        if is_retry_dedup_on and not cluster.is_standalone:
+            retries = records = ClusterRetries(shared, intents, sync, updates)
+        elif is_retry_dedup_on and store.recent_sends:
+            retries = LocalRetries(shared, store.recent_sends)
+        self.retries = retries
         releases = Releases(shared, leases)
 
         pages = Pages(shared, leases)
@@ -149,16 +156,16 @@ class Coherence:
         repair = self.repair = Repair(shared, entries, missing, epochs, windows, dirty, marks, leases)
         self.handoff = Handoff(shared, dirty, marks, filler, repair)
         self.sweep = Sweep(shared, activity, entries, dirty, expiry, filler, repair)
-        self.replaced_copies = ReplacedCopies(shared, repeats)
+        self.replaced_copies = records and ReplacedCopies(shared, records)
         # A message that is stored again must keep its bytes, encrypted or not.
         originals = Originals(replace(shared, store=raw_store), activity, sync, entries, epochs, marks, updates)
         lost, late = LostLeases(shared, filler, releases), LateReceives(shared, releases)
         suspect = self.suspect = SuspectCache(shared, sync, marks, leases, updates, releases, lost)
-        uncached = WithoutCache(shared, sync, marks, filler, fallback, repeats)
+        uncached = WithoutCache(shared, sync, marks, filler, fallback, retries)
 
         self.router = ShardRouter(shared, sync, dirty, marks, idle)
         self.write_path = WritePath(
-            shared, intents, activity, sync, entries, epochs, dirty, marks, idle, updates, repeats
+            shared, intents, activity, sync, entries, epochs, dirty, marks, idle, updates, records
         )
         self.fifo_path = FifoPath(shared, entries, epochs, dirty, marks, cross_dc, self.write_path, originals)
         self.lease_path = LeasePath(shared, sync, epochs, marks, fallback, leases, deadlines, updates, faults, intents)
@@ -171,20 +178,20 @@ class Coherence:
             expiry,
             top_ups,
             updates,
-            repeats,
+            retries,
             releases,
             lost,
             suspect,
             uncached,
             late,
-            ReadAhead(shared, epochs, repeats),
+            ReadAhead(shared, epochs, retries),
         )
         self.pop_path = PopPath(shared, intents, self.read_path, suspect, releases, updates)
-        self.pools = Pools(shared, filler, fallback, leases, self.write_path, originals, idle)
+        self.pools = Pools(shared, filler, fallback, leases, self.write_path, retries, originals, idle)
         self.transfer = Transfer(
             shared, intents, missing, activity, sync, entries, epochs, expiry, filler, updates, idle
         )
-        self.dead_letters = DeadLetters(shared, entries, expiry, self.transfer, repeats, read_pool_sequence)
+        self.dead_letters = DeadLetters(shared, entries, expiry, self.transfer, retries, read_pool_sequence)
 
     def build_loops(self) -> list[Loop]:
         """Returns the background work that every engine runs."""
@@ -192,7 +199,7 @@ class Coherence:
         loops = [*(part.build_loop() for part in parts), self.repair.build_lease_loop()]
         if self._cluster.is_standalone:
             return [*loops, self.idle.build_loop(), self.deadlines.build_loop()]
-        searches = [self.replaced_copies.build_loop()] if self.repeats.is_on else []
+        searches = [self.replaced_copies.build_loop()] if self.replaced_copies else []
         return [self.marks.build_loop(), *loops, *self.sweep.build_loops(), *searches]
 
     async def start_standalone(self) -> None:

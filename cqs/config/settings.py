@@ -376,8 +376,7 @@ class Behaviour:
     retry_dedup: str = setting(
         "auto",
         values.choice("auto", "on", "off"),
-        "Let a send, publish or receive that an SDK retries take effect once. auto: on, except with Cassandra, where "
-        "it costs more CPU. `strict` turns this off.",
+        "Let a send, publish or receive that an SDK retries take effect once. auto means on; `strict` turns it off.",
     )
     is_strict: bool = setting(
         False,

@@ -311,8 +311,7 @@ def _build_node_metrics(
 
 def is_retry_dedup_on(config: Config) -> bool:
     """Returns whether the server recognizes the retries of SDKs."""
-    chosen = config.behaviour.retry_dedup
-    return not config.behaviour.is_strict and (chosen == "on" or (chosen == "auto" and not config.backends.cassandra))
+    return not config.behaviour.is_strict and config.behaviour.retry_dedup != "off"
 
 
 def _build_tuning(config: Config, backend: Backend) -> Tuning:

@@ -3,7 +3,7 @@
     send, send_batch, send_copy ─► check ─► route to shards ─► join concurrent sends ─► send_all ─► one commit
 
 The pipeline and the fan-out of a topic check and join their messages themselves, and call `send_all`. They leave an
-SDK's retry to `send` and `send_batch`, which look for what its other attempts stored (`WritePath.attempts`).
+SDK's retry to `send` and `send_batch`, which wait for its other attempts (`cqs.coherence.retries`).
 
 A FIFO send first claims its deduplication id in the store. The claim returns either a new sequence number, or the
 earlier message with that id:
@@ -30,7 +30,6 @@ import structlog
 
 from cqs import digests, limits
 from cqs.coherence.paths.shard_router import call_by_shard
-from cqs.coherence.retries.repeated_sends import list_repeats
 from cqs.errors import QueueDoesNotExist, SqsError
 from cqs.ids import texts_of
 from cqs.invocation import Invocation
@@ -44,7 +43,6 @@ from cqs.service.pools import rules as pool_rules
 from cqs.service.pools import send as pool_send
 from cqs.sharding.routing import find_shard
 from cqs.store.interface import Wanted
-from cqs.store.recent_sends import RecentSends
 
 Part = tuple[Queue, str, Sequence[MessageInput]]
 """A queue or one of its shards, a sender's id, and messages that have passed `check`."""
@@ -147,13 +145,13 @@ async def send_all(engine: Engine, parts: Sequence[Part], *, needs_digests: bool
     sent: Sequence[Sent | SqsError]
     if queue.settings.is_fifo:
         sent = await _append_in_order(engine, appends, messages)
-    elif write_path.repeats.is_on and len(parts) == 1 and list_repeats(messages):
-        sent = await _append_repeats(engine, queue, messages)
     else:
-        if attempts := write_path.attempts:
-            attempts.begin(appends)
+        retries = engine.coherence.retries
+        retries.begin(appends)
         try:
-            if queue.pool is not None and not engine.tuning.is_strict:
+            if (call := messages[0].invocation) is not None and call.attempt > 1:
+                sent = await _append_retries(engine, queue, messages)
+            elif queue.pool is not None and not engine.tuning.is_strict:
                 sent = await _append_to_pool(engine, queue, messages)
             else:
                 await write_path.append_all(appends)
@@ -163,12 +161,10 @@ async def send_all(engine: Engine, parts: Sequence[Part], *, needs_digests: bool
                 else:
                     sent = [Sent(message_id, "") for message_id in texts_of(addresses)]
         except BaseException:
-            if attempts:
-                attempts.recent.add_failed(appends)
+            retries.fail(appends)
             raise
         finally:
-            if attempts:
-                attempts.end(appends)
+            retries.end(appends)
     took_ns = perf_counter_ns() - started_ns
     for queue, _ in appends:
         engine.metrics.queues.meet(queue).send_times.observe(took_ns)
@@ -178,15 +174,9 @@ async def send_all(engine: Engine, parts: Sequence[Part], *, needs_digests: bool
 async def find_origin(engine: Engine, queue: Queue, invocation: Invocation) -> int:
     """Returns the `Sent.origin` that a retry with this invocation would get now. Stores nothing. Raises
     ServiceUnavailable if the queue has just been purged."""
-    if attempts := engine.coherence.write_path.attempts:
-        await attempts.recent.catch_up()
-        stored = attempts.recent.find(queue, invocation)
-        return stored.origin if stored else 0
-    if engine.coherence.write_path.repeats.is_on:
-        with suppress(QueueDoesNotExist):
-            messages = _build_messages(queue.settings, [MessageInput("", invocation=invocation)], [0], "", 0)
-            for copy in (await engine.coherence.write_path.repeats.find_stored(queue, messages)).values():
-                return copy.origin
+    with suppress(QueueDoesNotExist):
+        (earlier,) = await engine.coherence.retries.find_earlier(queue, [MessageInput("", invocation=invocation)])
+        return earlier.origin if earlier else 0
     return 0
 
 
@@ -219,36 +209,20 @@ def _warn_of_seconds(arn: str, minute: int) -> None:
 async def _send_once(
     engine: Engine, queue: Queue, inputs: Sequence[MessageInput], sender_id: str, producer: str
 ) -> Sequence[Sent | SqsError]:
-    """Stores checked messages, except those of a retry that a server with its own store has already."""
-    attempts = engine.coherence.write_path.attempts
-    if attempts is None or queue.settings.is_fifo:
+    """Stores checked messages. Those of a retry wait for its other attempts first."""
+    if queue.settings.is_fifo:
         return await _route(engine, queue, inputs, sender_id, producer)
-    replayed: list[Sent | None] = []
-    if any(given.invocation and given.invocation.is_repeat for given in inputs):
-        await attempts.wait([(queue, inputs)])
+    retries, parts = engine.coherence.retries, [(queue, inputs)]
+    if (call := inputs[0].invocation) is not None and call.is_repeat:
+        await retries.wait_for_attempts(parts)
         if (current := engine.registry.of_uid(queue.uid)) is None:
             raise QueueDoesNotExist
-        replayed = [_replay(engine, attempts.recent, current, given) for given in inputs]
-        queue, inputs = current, [given for given, one in zip(inputs, replayed, strict=True) if one is None]
-    attempts.begin(parts := [(queue, inputs)])
+        queue = current
+    retries.begin(parts)
     try:
-        sent = await _route(engine, queue, inputs, sender_id, producer) if inputs else []
+        return await _route(engine, queue, inputs, sender_id, producer)
     finally:
-        attempts.end(parts)
-    if not replayed:
-        return sent
-    rest = iter(sent)
-    return [one or next(rest) for one in replayed]
-
-
-def _replay(engine: Engine, recent: RecentSends, queue: Queue, given: MessageInput) -> Sent | None:
-    """Returns the answer of the attempt that stored this message, if this is its retry."""
-    if not (given.invocation and given.invocation.is_repeat and (stored := recent.find(queue, given.invocation))):
-        return None
-    addresses = [stored.address]
-    engine.listener.send_replayed(queue.with_shard(stored.shard), addresses)
-    (sent,) = _build_results(_build_messages(queue.settings, [given], addresses, "", 0), addresses, [0])
-    return msgspec.structs.replace(sent, origin=stored.origin)
+        retries.end(parts)
 
 
 def _route(
@@ -292,28 +266,25 @@ async def _append_in_order(
     return _build_results(messages, [claim.address for claim in claims], [claim.sequence for claim in claims])
 
 
-async def _append_repeats(engine: Engine, queue: Queue, messages: Sequence[Message]) -> list[Sent | SqsError]:
-    """Stores messages on one of several nodes, except the retries that another attempt has stored."""
-    repeats = engine.coherence.write_path.repeats
-    found = await repeats.find_stored(queue, list_repeats(messages))
-    for copy in found.values():
-        engine.listener.send_replayed(queue.with_shard(copy.shard), [copy.address])
-    fresh, of_pool = [one for one in messages if one.address not in found], {}
+async def _append_retries(engine: Engine, queue: Queue, messages: Sequence[Message]) -> list[Sent | SqsError]:
+    """Stores the messages of retries, except those that another attempt has stored."""
+    retries, of_pool = engine.coherence.retries, {}
+    answered = await retries.withdraw_answered(queue, messages)
+    fresh = [one for one in messages if one.address not in answered]
     try:
         if fresh and queue.pool is not None:
-            of_pool = dict(
-                zip([one.address for one in fresh], await _append_to_pool(engine, queue, fresh), strict=True)
-            )
+            results = await _append_to_pool(engine, queue, fresh)
+            of_pool = {one.address: result for one, result in zip(fresh, results, strict=True)}
         elif fresh:
             await engine.coherence.write_path.append(queue, fresh)
     finally:
-        found |= {one.address: earlier for one in fresh if (earlier := repeats.withdrawn.pop(one.address, None))}
-    addresses = [found.get(one.address, one).address for one in messages]
+        found = [retries.withdrawn.pop(one.address, None) for one in messages]
+    addresses = [(earlier or one).address for one, earlier in zip(messages, found, strict=True)]
     return [
-        msgspec.structs.replace(sent, origin=found[one.address].origin)
-        if one.address in found
-        else of_pool.get(one.address, sent)
-        for one, sent in zip(messages, _build_results(messages, addresses, [0] * len(messages)), strict=True)
+        msgspec.structs.replace(sent, origin=earlier.origin) if earlier else of_pool.get(sent_as, sent)
+        for sent_as, earlier, sent in zip(
+            addresses, found, _build_results(messages, addresses, [0] * len(messages)), strict=True
+        )
     ]
 
 

@@ -27,6 +27,7 @@ from cqs.message import Message
 from cqs.queue import Queue, QueueName
 from cqs.store.damage import Damage
 from cqs.store.identity import Record
+from cqs.store.recent_sends import RecentSends
 from cqs.store.repair_status import RepairStatus
 from cqs.topic import Topic, TopicName
 
@@ -180,6 +181,10 @@ class MessageStore(Protocol):
     def reads_confirm(self) -> bool:
         """Whether a message found by `read` is as durable as one for which `append` has returned. False where appends
         must reach every data centre, since reads ask only this one."""
+
+    @property
+    def recent_sends(self) -> RecentSends | None:
+        """The log of the calls that stored recent messages. A store that several nodes write has none."""
 
 
 LEASE_SOON_MS = 15
@@ -486,7 +491,3 @@ class Expired(NamedTuple):
 
     addresses: list[int]
     sequences: dict[int, int]
-
-
-SendRow = tuple[int, int, bytes]
-"""A row of `cqs.store.recent_sends`: its position, when it was written (ms), and its records."""

@@ -12,6 +12,7 @@ import redis
 from cqs.cache.interface import ServerReport
 from cqs.cache.redis.replies import Reply
 from cqs.cache.redis.script import Script
+from cqs.cache.sends import BUDGET_BYTES_MIN
 from cqs.errors import CacheUnavailable
 
 
@@ -25,7 +26,8 @@ class FakeRedisServer:
         self._life = 1
         self.capacity: int | None = None
         self.memory_max = 0
-        self.content_bytes_max = self._free_bytes = budget_bytes
+        self._free_bytes = budget_bytes
+        self.sends_budget_bytes = max(BUDGET_BYTES_MIN, budget_bytes)
 
     @property
     def run_id(self) -> bytes:

@@ -65,7 +65,7 @@ def server(tmp_path_factory: pytest.TempPathFactory, request: pytest.FixtureRequ
     elif store:
         keyspace = options_of(request.getfixturevalue(store), f"sdk_{secrets.token_hex(4)}")
         asyncio.run(schema.apply(keyspace, {}))
-        flags = ["--redis", "spawn", "--retry-dedup", "on", *to_flags(keyspace)]
+        flags = ["--redis", "spawn", *to_flags(keyspace)]
     server = ServerProcess(tmp_path_factory.mktemp("sdk") / "data", *flags)
     server.start()
     yield server

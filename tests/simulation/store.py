@@ -86,6 +86,8 @@ class StoreLink:
 
 
 class SimulatedStore:
+    recent_sends = None
+
     def __init__(self, link: StoreLink, clock: Clock) -> None:
         self._link, self._replica, self._clock = link, link.replica, clock
         self.rows = link.replica.rows

@@ -139,7 +139,7 @@ def test_message_operations_use_only_the_write_path_and_the_read_path(operation)
         "waiters",
     }
     paths = {
-        "send": {"write_path", "fifo_path"},
+        "send": {"write_path", "fifo_path", "retries"},
         "receive": {"read_path"},
         "poll": {"read_path", "pop_path"},
         "delete": {"write_path", "lease_path"},

@@ -51,7 +51,7 @@ from cqs.cache.redis.replies import ConnectionLost, Refused, Reply
 from cqs.cache.redis.script import ScriptRunner
 from cqs.cache.redis.scripts import load
 from cqs.cache.redis.shard_scripts import ShardScripts
-from cqs.cache.sends import BUDGET_BYTES_MIN, CALL_BYTES, KEY_BYTES, SentEntry
+from cqs.cache.sends import CALL_BYTES, KEY_BYTES, SentEntry
 from cqs.errors import CacheUnavailable
 from cqs.invocation import Invocation
 from cqs.message import Message
@@ -148,7 +148,7 @@ class RedisCache:
             if page and type(page[0]) is SentEntry:
                 calls, cost = sends.encode_calls(shard, cast("Sequence[SentEntry]", page))
                 if calls:
-                    budget = max(BUDGET_BYTES_MIN, self.server.content_bytes_max)
+                    budget = self.server.sends_budget_bytes
                     words += (*calls, b"%d" % len(calls), b"%d" % cost if cost else b"", b"%d" % budget)
             residency = await self._free(_PUT, shard, len(page), fence, *limits, *words)
             self.server.add_entries(len(page))
@@ -408,7 +408,7 @@ class RedisCache:
             calls, records = defaultdict[bytes, bytes](bytes), defaultdict[bytes, bytes](bytes)
             for one in page:
                 calls[one[:CALL_BYTES]] += one[CALL_BYTES:]
-            words = int(is_write), max(BUDGET_BYTES_MIN, self.server.content_bytes_max)
+            words = int(is_write), self.server.sends_budget_bytes
             reply = cast(
                 "list[bytes]", await self.scripts.run_on_server(_RECORD_SENDS, (), *words, *chain(*calls.items()))
             )

@@ -20,6 +20,7 @@ from cqs.cache.redis.expiry import name_incarnation
 from cqs.cache.redis.replies import NoRoom, Refused, Reply, Unusable
 from cqs.cache.redis.script import Script
 from cqs.cache.redis.scripts import all_scripts
+from cqs.cache.sends import BUDGET_BYTES_MIN
 from cqs.message import Message
 from cqs.pool import Pool
 from cqs.sharding.shard import Shard
@@ -95,7 +96,7 @@ class _Runner:
 
     capacity = None
     memory_max = 0
-    content_bytes_max = 0
+    sends_budget_bytes = BUDGET_BYTES_MIN
 
     def __init__(self, send: Send, run_id: bytes) -> None:
         self._send = send

@@ -35,8 +35,8 @@ class ScriptRunner(Protocol):
         CacheUnavailable if the connection was closed for good."""
 
     @property
-    def content_bytes_max(self) -> int:
-        """The used memory above which no more contents are kept."""
+    def sends_budget_bytes(self) -> int:
+        """The memory of which the records of sends may take a quarter (`cqs.cache.sends`)."""
 
     def has_room(self, size: int) -> bool:
         """Returns whether the server may keep that many more bytes of content. If so they count as used until its

@@ -13,7 +13,8 @@ what the other nodes put between two checks.
 
 If the server has a `maxmemory`, no contents are added once half of it is used. Once three quarters are used, each shard
 may hold only an eighth of the memory that is free below nine tenths. So deep queues stop growing long before the server
-is full, and small ones always find room.
+is full, and small ones always find room. The records of sends take at most a quarter of that free memory, or else a
+hundredth of all, so they can't fill a server either.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ import asyncio
 import contextlib
 import random
 from collections.abc import Callable, Sequence
+from math import inf
 from time import monotonic
 from typing import Any
 
@@ -54,6 +56,7 @@ from cqs.cache.redis.replies import ConnectionLost, NoRoom, Refused, Reply, Unkn
 from cqs.cache.redis.script import Script
 from cqs.cache.redis.sharing import name_guest_index
 from cqs.cache.redis.url import Address
+from cqs.cache.sends import BUDGET_BYTES_MIN
 from cqs.errors import CacheUnavailable
 from cqs.util.aio import cancel_all
 from cqs.util.loops import Loop
@@ -63,6 +66,7 @@ LOOK_S = 0.5
 GRACE_TIMEOUTS = 2
 """Calls wait for a silent server for so many more timeouts. They fail before `cqs.cluster.failover` takes it out."""
 CONTENT_SHARE, TIGHT_SHARE, ENTRY_SHARE = 0.5, 0.75, 0.9
+SENDS_SHARE_MIN = 0.04
 ENTRY_BYTES = 500
 """About what a FIFO message takes without its content; a standard one takes less."""
 _SWITCHED = "the connection has come to lead to another copy of the data"
@@ -95,6 +99,7 @@ class RedisServer:
         self._get_installation, self._guest_index = get_installation, b""
         self._breaker = breaker
         self._budget_bytes = self.content_bytes_max = budget_bytes
+        self.sends_budget_bytes = max(BUDGET_BYTES_MIN, budget_bytes)
         self._life, self._run_id = Incarnation(rng), b""
         self._used_bytes = self.memory_max = self._new_entries = 0
         self._look_s = look_s
@@ -299,6 +304,8 @@ class RedisServer:
         self._used_bytes = int(require_field(fields, "used_memory"))
         self.memory_max, self._new_entries = read_memory_max(fields), 0
         self.content_bytes_max = min(self._budget_bytes, int(CONTENT_SHARE * self.memory_max) or self._budget_bytes)
+        free_bytes = max(ENTRY_SHARE * self.memory_max - self._used_bytes, SENDS_SHARE_MIN * self.memory_max)
+        self.sends_budget_bytes = int(min(max(BUDGET_BYTES_MIN, self.content_bytes_max), free_bytes or inf))
         self._full, self._is_short = why_full(fields), is_short(fields)
         limit = self.memory_max or int(fields.get("total_system_memory", 0))
         self._memory_ratio = self._used_bytes / limit if limit else 0.0

@@ -16,7 +16,7 @@ from cqs.cache.interface import Entry, Received
 from cqs.coherence.entries import Entries
 from cqs.coherence.paths.transfer import Transfer
 from cqs.coherence.retention.expiry import Expiry
-from cqs.coherence.retries.repeated_sends import RepeatedSends
+from cqs.coherence.retries.interface import Retries
 from cqs.coherence.shared import Mechanism
 from cqs.dead_letter_reason import Failure
 from cqs.message import Attribute, Message
@@ -33,7 +33,7 @@ class DeadLetters(Mechanism):
     entries: Entries
     expiry: Expiry
     transfer: Transfer
-    repeats: RepeatedSends
+    retries: Retries
     read_pool_sequence: Callable[[Sequence[Attribute]], int]
 
     async def move(
@@ -45,7 +45,7 @@ class DeadLetters(Mechanism):
         async with self.transfer.movers:
             async for read in self.transfer.read_contents(queue, dead):
                 unseen = [one for one in read if not last[one.address].receive_count]
-                gone = await self.repeats.discard_unneeded(queue, unseen, self.clock.now_ms())
+                gone = await self.retries.discard_unneeded(queue, unseen, self.clock.now_ms())
                 messages = [one for one in read if one.address not in gone]
                 moves = [self._build(queue, target, m, last[m.address], failures.get(m.address)) for m in messages]
                 await self.transfer.move(queue, target, moves)

@@ -29,6 +29,7 @@ from cqs.coherence.entries import to_changed_lease, to_requeued_lease
 from cqs.coherence.loading.fill import Filler
 from cqs.coherence.paths.write_path import WritePath
 from cqs.coherence.recovery.fallback import Fallback
+from cqs.coherence.retries.interface import Retries
 from cqs.coherence.retries.originals import Originals
 from cqs.coherence.shared import LOAD_S_MAX, Mechanism
 from cqs.coherence.state.fallback_leases import FallbackLeases
@@ -57,6 +58,7 @@ class Pools(Mechanism):
     fallback: Fallback
     fallback_leases: FallbackLeases
     write_path: WritePath
+    retries: Retries
     originals: Originals
     idle: IdleQueues
 
@@ -101,12 +103,19 @@ class Pools(Mechanism):
         self, queue: Queue, keyed: Sequence[Message], replaced: Sequence[int], others: Sequence[Message]
     ) -> list[int]:
         """Reserves keys, and appends `others` and the messages that got theirs, except retries that an earlier attempt
-        answers. Returns the owner of each key."""
+        answers. Returns the owner of each key. A key that was free does not show that there was no such attempt:
+
+            attempt 1                 attempt 2                 a consumer
+            ─────────                 ─────────                 ──────────
+            gets the key              finds no copy
+            stores m, puts it                                   receives m, deletes it: the key is free
+                                      gets the key, and looks again
+        """
         claims = [KeyClaim(one.group, one.sequence, one.address, old) for one, old in zip(keyed, replaced, strict=True)]
         owners = await self.reserve_keys(queue, claims) if claims else []
         granted = [one for one, owner in zip(keyed, owners, strict=True) if owner == one.address]
         try:
-            if granted and (answered := await self.write_path.repeats.withdraw_answered(queue, granted)):
+            if granted and (answered := await self.retries.withdraw_answered(queue, granted)):
                 await self._release_keys(queue, [one for one in granted if one.address in answered])
                 granted = [one for one in granted if one.address not in answered]
             if granted or others:

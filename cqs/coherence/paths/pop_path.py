@@ -144,7 +144,7 @@ class PopPath(Mechanism):
             stored = await self.store.filter_stored(queue, addresses)
             return [one if one.address in stored else replace(one, message=None) for one in taken]
         read = {one.address: one for one in await self.store.read(queue, addresses)}
-        taken = await self.read_path.repeats.filter_needed(queue, list(taken), list(read.values()))
+        taken = await self.read_path.retries.filter_needed(queue, list(taken), list(read.values()))
         return [replace(one, message=read.get(one.address)) for one in taken]
 
     async def _register(self, queue: Queue, found: Sequence[Received]) -> bool:

@@ -22,7 +22,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from cqs.cache.interface import CONTENT_BYTES_MAX
-from cqs.coherence.retries.repeated_sends import RepeatedSends
+from cqs.coherence.retries.interface import Retries
 from cqs.coherence.shared import Mechanism
 from cqs.coherence.state.epochs import Epochs, ObservedEpoch
 from cqs.errors import CacheUnavailable, OutcomeUnknown, StoreUnavailable
@@ -50,7 +50,7 @@ class ReadAhead(Mechanism):
     """Keeps the bodies of a standard shard's next messages in the cache, while this node takes messages from it."""
 
     epochs: Epochs
-    repeats: RepeatedSends
+    retries: Retries
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -109,7 +109,7 @@ class ReadAhead(Mechanism):
         for page in _split(wanted):
             read = await self.store.read(queue, page)
             small = [one for one in read if not _is_large(one)]
-            unrepeated = await self.repeats.filter_unrepeated(queue, small)
+            unrepeated = await self.retries.filter_unrepeated(queue, small)
             kept = await self.cache.add_contents(shard, self.epochs.validate(observed), unrepeated)
             if len(small) < len(read):
                 return LARGE_PAUSE_S

@@ -29,7 +29,7 @@ from cqs.coherence.recovery.lost_leases import LostLeases
 from cqs.coherence.recovery.suspect_cache import SuspectCache
 from cqs.coherence.recovery.without_cache import FromStore, WithoutCache
 from cqs.coherence.retention.expiry import Expiry
-from cqs.coherence.retries.repeated_sends import RepeatedSends
+from cqs.coherence.retries.interface import Retries
 from cqs.coherence.shared import Mechanism
 from cqs.coherence.state.dirty_marks import DirtyMarks
 from cqs.coherence.state.idle import IdleQueues
@@ -58,7 +58,7 @@ class ReadPath(Mechanism):
     expiry: Expiry
     top_ups: TopUps
     updates: CacheUpdates
-    repeats: RepeatedSends
+    retries: Retries
     releases: Releases
     lost_leases: LostLeases
     suspect: SuspectCache
@@ -208,7 +208,7 @@ class ReadPath(Mechanism):
         self.metrics.queues.meet(queue).bodies_from_store += len(wanted)
         found = {message.address: message for message in await self.store.read(queue, wanted)}
         self.read_ahead.note_read(queue, found.values())
-        taken = await self.repeats.filter_needed(queue, taken, list(found.values()))
+        taken = await self.retries.filter_needed(queue, taken, list(found.values()))
         return [msgspec.structs.replace(one, message=one.message or found.get(one.address)) for one in taken]
 
     def gets_wakeups(self, queue: Queue) -> bool:

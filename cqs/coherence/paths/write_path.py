@@ -28,8 +28,7 @@ from cqs.coherence.evidence.intents import Intents
 from cqs.coherence.loading.cache_updates import CacheUpdates
 from cqs.coherence.queues.activity import Activity
 from cqs.coherence.queues.registry_sync import RegistrySync
-from cqs.coherence.retries.repeated_sends import RepeatedSends
-from cqs.coherence.retries.send_attempts import SendAttempts
+from cqs.coherence.retries.cluster import ClusterRetries
 from cqs.coherence.shared import Mechanism
 from cqs.coherence.state.dirty_marks import DirtyMarks
 from cqs.coherence.state.dirty_set import DirtySet
@@ -63,14 +62,12 @@ class WritePath(Mechanism):
     marks: DirtyMarks
     idle: IdleQueues
     updates: CacheUpdates
-    repeats: RepeatedSends
+    records: ClusterRetries | None
+    """Records sends for their retries, where the store does not."""
 
     def __post_init__(self) -> None:
         super().__post_init__()
         self._puts = Coalescer()
-        recent = getattr(self.store, "recent_sends", None)
-        self.attempts = SendAttempts(recent) if recent and self.cluster.is_standalone else None
-        """Recognizes the retries of sends, if this node has the store to itself."""
 
     def allocate_addresses(self, queue: Queue, count: int) -> list[int]:
         """Returns addresses for new messages. Raises ServiceUnavailable if this node may not accept messages."""
@@ -93,24 +90,27 @@ class WritePath(Mechanism):
             if not self.is_active(queue):
                 await self.activate(queue)
         epochs = [self.epochs.observe(shard_of(queue)) for queue, _ in parts]
-        if self.repeats.is_on and len(parts) == 1 and any([one.invocation for one in parts[0][1]]):
-            await self._append_recorded(*parts[0], epochs[0])
+        if self.records and len(parts) == 1 and any([one.invocation for one in parts[0][1]]):
+            await self._append_recorded(self.records, *parts[0], epochs[0])
         else:
             await self.publish(parts, epochs, await self.append_to_store(parts))
 
-    async def _append_recorded(self, queue: Queue, messages: Sequence[Message], epoch: ObservedEpoch) -> None:
-        """Appends messages, and records them for their calls' retries (`cqs.coherence.retries.repeated_sends`). A
+    async def _append_recorded(
+        self, records: ClusterRetries, queue: Queue, messages: Sequence[Message], epoch: ObservedEpoch
+    ) -> None:
+        """Appends messages, and records them for their calls' retries (`cqs.coherence.retries.cluster`). A
         failure is recorded too, so that its retry is not answered from an earlier call with the same id."""
         try:
             opened = await self.append_to_store([(queue, messages)])
-        except CqsError:
-            await self.repeats.record(queue, messages, Stage.UNCERTAIN)
+        except CqsError as error:
+            stage = Stage.WITHDRAWN if isinstance(error, StoreUnavailable) else Stage.UNCERTAIN
+            await records.record(queue, messages, stage)
             raise
         stored = messages
         try:
-            if withdrawn := await self.repeats.decide(queue, messages):
+            if withdrawn := await records.decide(queue, messages):
                 messages = [one for one in messages if one.address not in withdrawn]
-                stored = messages if await self.repeats.discard(queue, withdrawn) else stored
+                stored = messages if await records.discard(queue, withdrawn) else stored
         finally:
             if stored:
                 self.listener.sent(queue, stored)
@@ -118,7 +118,7 @@ class WritePath(Mechanism):
         entries = self.entries.build_new(queue, messages, is_send=True)
         is_ready = await self.updates.put(queue, entries, epoch)
         if not is_ready or epoch.epoch == UNKNOWN:
-            await self.repeats.record(queue, messages, Stage.STORED)
+            await records.record(queue, messages, Stage.STORED)
         if self._may_be_purged(queue, is_ready):
             with after_a_write(STORED):
                 await self.registry_sync.check_not_purged(queue)

@@ -21,7 +21,7 @@ from cqs.cache.interface import Received, Taken, TakeRequest
 from cqs.coherence.loading.fill import Filler
 from cqs.coherence.queues.registry_sync import RegistrySync
 from cqs.coherence.recovery.fallback import Fallback
-from cqs.coherence.retries.repeated_sends import RepeatedSends
+from cqs.coherence.retries.interface import Retries
 from cqs.coherence.shared import Mechanism
 from cqs.coherence.state.dirty_marks import DirtyMarks
 from cqs.queue import Queue
@@ -51,7 +51,7 @@ class WithoutCache(Mechanism):
     marks: DirtyMarks
     filler: Filler
     fallback: Fallback
-    repeats: RepeatedSends
+    retries: Retries
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -85,7 +85,7 @@ class WithoutCache(Mechanism):
             return await retake(may_give_up=False)
         start = start if request.visibility_ms else 0  # What stays visible is there for every receive.
         received = taken[start : start + request.count_max]
-        received = await self.repeats.filter_needed(queue, received, [one.message for one in received if one.message])
+        received = await self.retries.filter_needed(queue, received, [one.message for one in received if one.message])
         if received or not is_usable:
             return FromStore(received)
         return await retake(is_cache_only=True)  # The fill may have ended meanwhile.

@@ -85,6 +85,10 @@ class CassandraStore:
         return self._options.rows
 
     @property
+    def recent_sends(self) -> None:
+        return None
+
+    @property
     def reads_confirm(self) -> bool:
         return not self._options.is_each
 

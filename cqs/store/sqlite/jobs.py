@@ -16,7 +16,8 @@ import msgspec
 from cqs.errors import CqsError, StoreUnavailable
 from cqs.message import Message
 from cqs.queue import QueueName
-from cqs.store.interface import Held, Key, Lease, Move, SendRow
+from cqs.store.interface import Held, Key, Lease, Move
+from cqs.store.recent_sends import SendRow
 
 WORK_PAGES = 4
 

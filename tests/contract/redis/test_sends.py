@@ -11,6 +11,7 @@ from cqs.cache import sends
 from cqs.cache.memory.cache import MemoryCache
 from cqs.cache.redis import keys
 from cqs.cache.redis.cache import RedisCache
+from cqs.coherence.retries.cluster import Attempt
 from cqs.invocation import Invocation
 from cqs.message import Message
 from cqs.sharding.shard import Shard
@@ -52,6 +53,22 @@ async def test_oldest_records_of_all_queues_go_first(redis_process, policy) -> N
             admin.config_set("maxmemory-policy", "noeviction")
             admin.config_set("maxmemory", 0)
             admin.flushall()
+
+
+@pytest.mark.parametrize(("used", "at_most"), [(0.7, 0.76), (0.9, 0.93)])
+async def test_records_do_not_fill_a_server_that_was_sized_without_them(own, used, at_most) -> None:
+    rng = random.Random(1)
+    with redis.Redis(unix_socket_path=own.path) as admin:
+        admin.set("backlog", bytes(6_000_000))
+        async with cache_on(server_at(own, budget_bytes=512_000_000), ManualClock()) as cache:
+            await cache.record_sends(Shard(0), sends.encode(Shard(0), [Attempt(1, Invocation(bytes(16)))], 1), True)
+            admin.config_set("maxmemory", limit := int(admin.info()["used_memory"] / used))
+            for step in range(400):
+                await cache.server.report()
+                attempts = [Attempt(step, Invocation(rng.randbytes(16), 1 + step % 2)) for _ in range(25)]
+                keyed = sends.encode(Shard(0), attempts, sends.Stage.STORED)
+                assert all(await cache.record_sends(Shard(0), keyed, True))
+            assert admin.info()["used_memory"] <= at_most * limit
 
 
 async def test_puts_of_batches_record_what_the_memory_cache_does(own) -> None:

@@ -62,11 +62,11 @@ def test_clients_choose_the_region_only_on_an_open_server_without_one(flags, is_
     [
         ({}, True),
         ({"postgres": "postgresql://127.0.0.1/cqs"}, True),
-        ({"cassandra": "127.0.0.1", "redis": "spawn"}, False),
-        ({"cassandra": "127.0.0.1", "redis": "spawn", "retry_dedup": "on"}, True),
+        ({"cassandra": "127.0.0.1", "redis": "spawn"}, True),
+        ({"cassandra": "127.0.0.1", "redis": "spawn", "retry_dedup": "off"}, False),
         ({"retry_dedup": "off"}, False),
         ({"retry_dedup": "on", "strict": True}, False),
     ],
 )
-def test_retries_are_recognized_by_default_except_in_a_cluster(flags, is_on):
+def test_retries_are_recognized_by_default_in_every_set_up(flags, is_on):
     assert wiring.is_retry_dedup_on(load(flags, {}).config) is is_on

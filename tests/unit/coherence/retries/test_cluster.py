@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from cqs.cache.memory.sends import SendRecords
 from cqs.coherence.paths import read_ahead
 from cqs.coherence.retention.expiry import REASON
+from cqs.coherence.retries.replaced_copies import ENDED_MS, GONE_MS
 from cqs.dead_letter_reason import Failure
 from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.features import NAMES, RECENT_SENDS
@@ -161,11 +162,48 @@ async def test_orphan_that_the_sweep_finds_is_not_popped(site):
     assert not await site.b.stored(site.queue)
 
 
-async def test_delayed_orphan_is_searched_for_at_once(site):
+async def test_delayed_orphan_is_searched_for_as_soon_as_its_node_has_gone(site):
+    search = site.b.engine.coherence.replaced_copies
+    await site.town.pass_ms(GONE_MS)
     await leave_orphan(site, delay_ms=900_000)
     second = await attempt(site, 2, delay_ms=900_000)
-    await site.b.engine.coherence.replaced_copies.step()
+    await search.step()
+    await site.town.kill("a")
+    await search.step()
     assert [one.message_id for one in await site.b.stored(site.queue)] == [second.message_id]
+
+
+@pytest.mark.parametrize("is_recorded", [False, True], ids=["at admission", "by the store"])
+async def test_retry_after_a_refusal_costs_the_store_only_its_write(site, is_recorded):
+    await site.town.pass_ms(GONE_MS)
+    if is_recorded:
+        site.town.store.fail("append", StoreUnavailable("behind"))
+        with pytest.raises(StoreUnavailable):
+            await attempt(site, 1)
+    await attempt(site, 2)
+    site.town.clock.advance_ms(ENDED_MS)
+    with mock.patch.object(site.b.engine.coherence.replaced_copies, "store") as store:
+        assert await site.b.engine.coherence.replaced_copies.step()
+    assert not store.mock_calls
+
+
+@pytest.mark.parametrize("first", ["slow", "in doubt"])
+async def test_replaced_copy_does_not_outlast_its_record_in_a_backlog(site, first):
+    await site.town.pass_ms(GONE_MS)
+    if first == "slow":
+        resume = await stall(site, 1)
+        second = await attempt(site, 2)
+        await resume()
+    else:
+        site.town.store.fail("append", OutcomeUnknown("timeout"), is_done=True)
+        with pytest.raises(OutcomeUnknown):
+            await attempt(site, 1)
+        second = await attempt(site, 2)
+    await site.town.pass_ms(ENDED_MS)
+    await site.b.engine.coherence.replaced_copies.step()
+    forget(site, "xy")
+    assert [one.message_id for one in await site.b.stored(site.queue)] == [second.message_id]
+    assert await count_delivered(site) == 1
 
 
 async def test_orphan_that_expires_unseen_is_no_second_dead_letter(site):
@@ -288,7 +326,8 @@ async def test_retry_after_a_purge_is_stored(site):
 
 @pytest.mark.parametrize("is_forgetful", [False, True])
 async def test_any_interleaving_keeps_one_copy(site, is_forgetful):
-    """Three attempts race with receives. One copy stays, and more only if records are lost."""
+    """Three attempts race with receives. One copy stays, the one that the last attempt names, and more only if
+    records are lost."""
     rng, store = random.Random(1), site.town.store
 
     async def pause(_=0, most=12):
@@ -313,7 +352,7 @@ async def test_any_interleaving_keeps_one_copy(site, is_forgetful):
     async def read_all():
         for shard in site.queue.list_shards():
             addresses = [one.address async for page in store.scan(shard) for one in page]
-            await site.b.engine.coherence.repeats.filter_needed(shard, [], await store.read(shard, addresses))
+            await site.b.engine.coherence.retries.filter_needed(shard, [], await store.read(shard, addresses))
 
     async def race():
         tasks = []
@@ -323,12 +362,13 @@ async def test_any_interleaving_keeps_one_copy(site, is_forgetful):
                 await asyncio.sleep(0)
         await asyncio.gather(*tasks, delay(read_all, 150)())
         await read_all()
+        return tasks[-1].result().message_id
 
-    for _ in range(15):
+    for _ in range(15 if is_forgetful else 60):
         forget(site, "xy")
-        await sleeping(site.b.engine, pause, race())
-        count = len(await site.b.stored(site.queue))
-        assert count >= 1 if is_forgetful else count == 1
+        answered = await sleeping(site.b.engine, pause, race())
+        stored = [one.message_id for one in await site.b.stored(site.queue)]
+        assert stored if is_forgetful else stored == [answered]
         await sleeping(site.b.engine, pause, count_delivered(site))
 
 

@@ -17,36 +17,40 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator, Sequence
-from typing import Protocol
+from dataclasses import dataclass
 
-from cqs.invocation import Invocation
+from cqs.coherence.retries.interface import Earlier, Invoked, Parts, Retries
+from cqs.errors import QueueDoesNotExist
+from cqs.message import Message
 from cqs.queue import Queue
 from cqs.store.recent_sends import RecentSends
 
 WAITS_MAX = 32
 
 
-class Invoked(Protocol):
-    """A message, before or after it has an address."""
+@dataclass(eq=False)
+class LocalRetries(Retries):
+    """Tracks the sends that are under way; `recent` has those that have ended."""
 
-    @property
-    def invocation(self) -> Invocation | None: ...
+    recent: RecentSends
 
-
-Parts = Sequence[tuple[Queue, Sequence[Invoked]]]
-
-
-class SendAttempts:
-    """Tracks the sends that are under way; `recent` has those that have ended. Belongs to the event loop."""
-
-    def __init__(self, recent: RecentSends) -> None:
-        self.recent = recent
+    def __post_init__(self) -> None:
+        super().__post_init__()
         self._unindexed: dict[int, Parts] = {}
         self._ends: dict[int, asyncio.Event] = {}
         self._by_key: dict[tuple[int, bytes], list[asyncio.Event]] = {}
 
+    async def find_earlier(self, queue: Queue, messages: Sequence[Invoked]) -> Sequence[Earlier | None]:
+        await self.recent.catch_up()
+        if (current := self.registry.of_uid(queue.uid)) is None:
+            raise QueueDoesNotExist
+        calls = (one.invocation for one in messages)
+        return [self.recent.find(current, call) if call and call.is_repeat else None for call in calls]
+
+    def fail(self, parts: Sequence[tuple[Queue, Sequence[Message]]]) -> None:
+        self.recent.add_failed(parts)
+
     def begin(self, parts: Parts) -> None:
-        """Makes retries of these messages wait until `end` is called with the same object."""
         self._unindexed[id(parts)] = parts
 
     def end(self, parts: Parts) -> None:
@@ -58,9 +62,9 @@ class SendAttempts:
                 if not self._by_key[key]:
                     del self._by_key[key]
 
-    async def wait(self, parts: Parts) -> None:
-        """Returns when no other attempt at these messages is under way, and `recent` knows the outcomes. It gives up
-        after WAITS_MAX others, since a program that sends one id with all its calls may always have one under way."""
+    async def wait_for_attempts(self, parts: Parts) -> None:
+        """Gives up after WAITS_MAX others, since a program that sends one id with all its calls may always have one
+        under way. `recent` then knows the outcomes."""
         await asyncio.sleep(0)  # An attempt that waits for others to join its commit has begun by then.
         await self.recent.catch_up()
         for _ in range(WAITS_MAX):

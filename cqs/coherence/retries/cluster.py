@@ -13,6 +13,14 @@ one sees the other:
     its put, a sweep or a fill ───► m, without content
     a receive reads m from the store, finds by its key that n replaces it, and discards it
 
+Until a repeat has chosen between the two, nobody can tell which copy stays. A receive and a later attempt wait for
+that:
+
+    attempt 2                       cache                 attempt 3
+    ─────────                       ─────                 ─────────
+    n is stored, sees no m ───────► m comes ◄──────────── sees m and n, and waits
+    n replaces ───────────────────►         ◄──────────── answers with n       (not waiting: with m, which is discarded)
+
 Whatever the cache forgets, one copy stays. A copy is withdrawn only for an earlier attempt that is stored, and replaced
 only by a later one, whose sender has given up withdrawing it. A program may give several calls one id. So a key
 counts for nothing once two attempts have one number, or an attempt began after a higher one had ended.
@@ -20,10 +28,12 @@ counts for nothing once two attempts have one number, or an attempt began after 
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections import deque
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import combinations
+from typing import NamedTuple
 
 from cqs import ids
 from cqs.cache import sends
@@ -32,68 +42,56 @@ from cqs.cache.sends import Copy, Stage
 from cqs.coherence.evidence.intents import Intents
 from cqs.coherence.loading.cache_updates import CacheUpdates
 from cqs.coherence.queues.registry_sync import RegistrySync
-from cqs.coherence.shared import Mechanism
+from cqs.coherence.retries.interface import Earlier, Invoked, Retries
 from cqs.errors import CacheUnavailable, OutcomeUnknown, StoreUnavailable
 from cqs.events import Write
 from cqs.features import RECENT_SENDS
-from cqs.invocation import WINDOW_MS, limit_window_ms
+from cqs.invocation import ATTEMPT_MAX, WINDOW_MS, Invocation, limit_window_ms
 from cqs.message import Message
 from cqs.pool import unpack_digest
 from cqs.queue import Queue
-from cqs.sharding.shard import shard_of
+from cqs.sharding.shard import find_first, shard_of
 
 LOOKS_MAX, PAUSE_S = 20, 0.05
-"""How often a receive looks whether the sender of a repeat has decided, and the pause in between."""
+"""How often others look whether the sender of a repeat has decided, and the pause in between."""
 DECIDED_MS = 10_000
 """Nobody waits for a repeat that began longer ago."""
-SHARDS_MAX = 10_000
+REPLACING_MAX = 50_000
+
+
+class Attempt(NamedTuple):
+    """Identifies the copy of one attempt, without its content. The address is 0 until it has one."""
+
+    address: int
+    invocation: Invocation | None
 
 
 @dataclass(eq=False)
-class RepeatedSends(Mechanism):
+class ClusterRetries(Retries):
     """Finds the stored copy for a repeated send, and discards second copies. An unreachable cache knows no send, so
     every copy then stays."""
 
     intents: Intents
     registry_sync: RegistrySync
     updates: CacheUpdates
-    is_on: bool
 
     def __post_init__(self) -> None:
         super().__post_init__()
-        self.unmatched: dict[int, int] = {}
-        """The storage ids of shards that may hold a replaced copy, each with the time of its first such repeat."""
-        self.withdrawn: dict[int, Copy] = {}
-        """The earlier copy for the address of each withdrawn repeat, until its sender takes it for the answer."""
+        self.replacing: deque[tuple[int, Attempt]] = deque(maxlen=REPLACING_MAX)
+        """The repeats that may have replaced a copy, each with the storage id of its queue's first shard."""
 
-    async def find_stored(self, queue: Queue, repeats: Sequence[Message]) -> dict[int, Copy]:
-        """Returns the copies of other attempts that answer these repeats, by the repeat's address. Raises
-        ServiceUnavailable or QueueDoesNotExist if they have gone with a purge or with the queue."""
-        found = {}
-        for message, copies in zip(repeats, await self._exchange(queue, repeats, is_everywhere=True), strict=True):
-            if any(message.invocation and one.attempt == message.invocation.attempt for one in copies):
-                continue
-            if best := self._choose_answer(queue, copies):
-                found[message.address] = best
-        if found and self.registry_sync.may_be_retired(queue):
+    async def find_earlier(self, queue: Queue, messages: Sequence[Invoked]) -> Sequence[Earlier | None]:
+        calls = [call if (call := one.invocation) and call.is_repeat else None for one in messages]
+        repeats = [Attempt(0, call) for call in calls if call]
+        known = await self._exchange(queue, repeats, is_everywhere=True)
+        answers = {
+            call: self._choose_answer(queue, copies)
+            for (_, call), copies in zip(repeats, await self._wait_for_choices(queue, repeats, known), strict=True)
+            if call and all(one.attempt != call.attempt for one in copies)
+        }
+        if any(answers.values()) and self.registry_sync.may_be_retired(queue):
             await self.registry_sync.check_not_purged(queue)
-        return found
-
-    async def withdraw_answered(self, queue: Queue, keyed: Sequence[Message]) -> Collection[int]:
-        """Withdraws the repeats that another attempt answers, and returns their addresses. The messages have just got
-        their keys of a pool, and are not stored yet. Raises as `find_stored`.
-
-            attempt 1                 attempt 2                 a consumer
-            ─────────                 ─────────                 ──────────
-            gets the key              finds no copy
-            stores m, puts it                                   receives m, deletes it: the key is free
-                                      gets the key, and looks again
-        """
-        found = await self.find_stored(queue, list_repeats(keyed)) if self.is_on else {}
-        for copy in found.values():
-            self.listener.send_replayed(queue.with_shard(copy.shard), [copy.address])
-        self.withdrawn |= found
-        return found
+        return [answers.get(call) if call else None for call in calls]
 
     async def record(self, queue: Queue, messages: Sequence[Message], stage: Stage) -> None:
         """Records copies that no put has recorded. Never raises."""
@@ -103,14 +101,15 @@ class RepeatedSends(Mechanism):
         """Decides whether the repeats among these messages stay, which this node has just stored and not yet put.
         Returns the address of each that it withdraws, with that of the earlier copy. Beside an older node all copies
         stay, since it may deliver one that is being discarded. Never raises."""
-        repeats = [one for one in list_repeats(messages) if _may_discard(one)]
+        repeats = [one for one in messages if one.invocation and one.invocation.attempt > 1]
         if not repeats:
             return {}
-        if self.cluster.membership.find_others_without(RECENT_SENDS):
-            await self._exchange(queue, repeats, Stage.KEPT, is_everywhere=True)
-            return {}
-        withdrawn, decided = {}, dict[Stage, list[Message]]()
+        is_mixed = self.cluster.membership.find_others_without(RECENT_SENDS)
+        kept = [one for one in repeats if is_mixed or not _may_discard(one)]
+        repeats = [] if is_mixed else list(filter(_may_discard, repeats))
+        withdrawn, decided = {}, {Stage.KEPT: kept}
         known = await self._exchange(queue, repeats, Stage.STORED, is_everywhere=True)
+        known = await self._wait_for_choices(queue, repeats, known)
         for message, copies in zip(repeats, known, strict=True):
             stage = Stage.REPLACING if copies else Stage.KEPT
             if earlier := self._choose_answer(
@@ -121,25 +120,29 @@ class RepeatedSends(Mechanism):
             decided.setdefault(stage, []).append(message)
         for stage, some in decided.items():
             await self._exchange(queue, some, stage, is_everywhere=True)
-        if Stage.REPLACING in decided and len(self.unmatched) < SHARDS_MAX:
-            for shard in queue.list_shards():
-                self.unmatched.setdefault(shard.storage_id, self.clock.now_ms())
+        for one in decided.get(Stage.REPLACING, ()):
+            self.replacing.append((find_first(shard_of(queue)).storage_id, Attempt(one.address, one.invocation)))
         return withdrawn
 
+    async def list_replaced(self, queue: Queue, attempts: Sequence[Attempt]) -> list[Copy]:
+        """Returns the copies of these calls that may be stored, and that a later attempt replaces. Never raises."""
+        known = await self._exchange(queue, attempts, is_everywhere=True)
+        return [
+            one
+            for copies in known
+            for one in copies
+            if one.stage is not Stage.WITHDRAWN and _find_substitute(one.address, copies)
+        ]
+
     async def filter_needed(self, queue: Queue, taken: list[Received], read: Sequence[Message]) -> list[Received]:
-        """Discards the second copies among the messages that a receive has `read` from the store, and returns the rest
-        of what it has taken. Never raises."""
         recorded = {one.address for one in taken if one.is_recorded}
         read = [one for one in read if one.address not in recorded]
         gone = await self.discard_unneeded(queue, read, self.clock.now_ms() - WINDOW_MS)
         return [one for one in taken if one.address not in gone] if gone else taken
 
     async def filter_unrepeated(self, queue: Queue, read: Sequence[Message]) -> Sequence[Message]:
-        """Returns those of these stored messages that a receive need not check, so that the cache may hold their
-        contents: first attempts without a known repeat. Like a put, it records the recent ones as stored, so a repeat
-        that is yet to come withdraws its own copy. Never raises."""
-        if not self.is_on:
-            return read
+        """Passes first attempts without a known repeat. Like a put, it records the recent ones as stored, so a repeat
+        that is yet to come withdraws its own copy."""
         since_ms = self.clock.now_ms() - WINDOW_MS
         firsts = [one for one in read if one.invocation and one.invocation.attempt == 1]
         recent = [one for one in firsts if one.sent_ms > since_ms and self.store.reads_confirm]
@@ -154,9 +157,7 @@ class RepeatedSends(Mechanism):
         return passed
 
     async def discard_unneeded(self, queue: Queue, read: Sequence[Message], since_ms: int) -> Mapping[int, int]:
-        """Discards those of these stored messages that were replaced or withdrawn, and returns their addresses. Those
-        that were sent after `since_ms` are recorded, for a repeat that is yet to come. Never raises."""
-        if not self.is_on or queue.settings.is_fifo:
+        if queue.settings.is_fifo:
             return {}
         messages = [one for one in read if _may_discard(one) and one.sent_ms > since_ms]
         older = [one for one in read if _may_discard(one) and one.sent_ms <= since_ms]
@@ -167,11 +168,7 @@ class RepeatedSends(Mechanism):
         keyed = [one for one in read if one.invocation and not _may_discard(one) and one.sent_ms > since_ms]
         await self._exchange(queue, keyed, stage)
         known = await self._exchange(queue, messages, stage)
-        for _ in range(LOOKS_MAX):
-            if not any(self._is_undecided(one) for copies in known for one in copies):
-                break
-            await self.clock.sleep(PAUSE_S)
-            known = await self._exchange(queue, messages, stage)
+        known = await self._wait_for_choices(queue, messages, known, ATTEMPT_MAX + 1)
         unneeded = {
             message.address: kept.address
             for message, copies in zip(messages, known, strict=True)
@@ -198,12 +195,31 @@ class RepeatedSends(Mechanism):
         best, oldest_ms = _choose(copies), self.clock.now_ms() - limit_window_ms(queue.settings.retention_ms)
         return best if best and ids.ms_of(best.address) >= oldest_ms else None
 
-    def _is_undecided(self, copy: Copy) -> bool:
-        is_open = copy.attempt > 1 and copy.stage is Stage.STORED
-        return is_open and self.clock.now_ms() - ids.ms_of(copy.address) < DECIDED_MS
+    async def _wait_for_choices(
+        self, queue: Queue, messages: Sequence[Message | Attempt], known: list[list[Copy]], below: int = 0
+    ) -> list[list[Copy]]:
+        """Returns the `known` copies of each message's call, once the attempts `below` that number, or else below the
+        message's own, have decided. It gives up on a sender that may have died."""
+        limits = [below or (one.invocation.attempt if one.invocation else 0) for one in messages]
+        for _ in range(LOOKS_MAX):
+            oldest = ids.first_at(self.clock.now_ms() - DECIDED_MS)
+            if not any(
+                1 < one.attempt < limit and one.stage is Stage.STORED and one.address >= oldest
+                for copies, limit in zip(known, limits, strict=True)
+                for one in copies
+            ):
+                break
+            await self.clock.sleep(PAUSE_S)
+            known = await self._exchange(queue, messages, is_everywhere=True)
+        return known
 
     async def _exchange(
-        self, queue: Queue, messages: Sequence[Message], stage: Stage | None = None, *, is_everywhere: bool = False
+        self,
+        queue: Queue,
+        messages: Sequence[Message | Attempt],
+        stage: Stage | None = None,
+        *,
+        is_everywhere: bool = False,
     ) -> list[list[Copy]]:
         """Records the messages at this stage, if one is given. Returns the copies of each one's call, by attempt;
         none where they may belong to several calls."""
@@ -217,11 +233,6 @@ class RepeatedSends(Mechanism):
         except CacheUnavailable:
             return [[] for _ in messages]
         return [copies if copies and _is_one_call(copies) else [] for copies in map(sends.decode, found)]
-
-
-def list_repeats(messages: Sequence[Message]) -> list[Message]:
-    """Returns the messages whose call says that it is a repeat."""
-    return [one for one in messages if one.invocation and one.invocation.attempt > 1]
 
 
 def _may_discard(message: Message) -> bool:
