@@ -91,7 +91,9 @@ def main() -> None:
     parser.add_argument("--seconds", type=float, default=5.0, help="of a window (default: %(default)s)")
     parser.add_argument("--warm-up", type=float, default=60.0, help="seconds of it (default: %(default)s)")
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--retry-dedup", action="store_true", help="turn this setting on in the own tree, and off in the other")
+    parser.add_argument(
+        "--retry-dedup", action="store_true", help="turn this setting on in the own tree, and off in the other"
+    )
     options = parser.parse_args()
     if min(options.seconds, options.warm_up, options.rounds) <= 0:
         parser.error("give seconds, a warm-up and rounds above 0")

@@ -22,6 +22,7 @@ ATTEMPTS = 3
 BACKOFF_S = 1.0
 """The longest pause before the second attempt. It doubles with each further one."""
 TIMEOUT_S = 60.0
+_SENDS = ("SendMessage", "SendMessageBatch", "Publish")
 _SNS_ACTIONS = ("CreateTopic", "Subscribe", "Publish")
 _SNS_MEMBER = re.compile(r"<(\w+)>([^<]*)</\1>")
 
@@ -84,10 +85,16 @@ class RetryingClient:
     """Makes any number of calls at once, each on a connection of its own. Like a load balancer, it chooses an endpoint
     for each attempt. `observe` is called after each attempt, with None if it succeeded."""
 
-    def __init__(self, endpoints: Sequence[str], rng: random.Random, observe: Callable[[Error | None], None]) -> None:
+    def __init__(
+        self,
+        endpoints: Sequence[str],
+        rng: random.Random,
+        observe: Callable[[Error | None], None],
+        send_timeout_s: float = TIMEOUT_S,
+    ) -> None:
         self._authorities = [urlsplit(endpoint).netloc for endpoint in endpoints]
         self._idle: dict[str, list[_Connection]] = {authority: [] for authority in self._authorities}
-        self._rng, self._observe = rng, observe
+        self._rng, self._observe, self._send_timeout_s = rng, observe, send_timeout_s
 
     def close(self) -> None:
         """Closes the idle connections. The others close when their calls are cancelled."""
@@ -105,7 +112,8 @@ class RetryingClient:
         headers = f"Content-Type: {kind}\r\nContent-Length: {len(body)}\r\namz-sdk-invocation-id: {uuid.uuid4()}\r\n"
         for attempt in range(1, ATTEMPTS + 1):
             try:
-                response = await self._post(f"{headers}amz-sdk-request: attempt={attempt}; max={ATTEMPTS}\r\n", body)
+                numbered = f"{headers}amz-sdk-request: attempt={attempt}; max={ATTEMPTS}\r\n"
+                response = await self._post(numbered, body, self._send_timeout_s if action in _SENDS else TIMEOUT_S)
             except OSError as failure:
                 error = Error(action, 0, type(failure).__name__)
             else:
@@ -119,10 +127,10 @@ class RetryingClient:
             await asyncio.sleep(self._rng.random() * BACKOFF_S * 2 ** (attempt - 1))
         raise GaveUp(str(error))
 
-    async def _post(self, headers: str, body: bytes) -> Response:
+    async def _post(self, headers: str, body: bytes, timeout_s: float) -> Response:
         """Raises OSError, of which TimeoutError is one."""
         authority = self._rng.choice(self._authorities)
-        async with asyncio.timeout(TIMEOUT_S):
+        async with asyncio.timeout(timeout_s):
             connection = await self._connect(authority)
             try:
                 head = f"POST / HTTP/1.1\r\nHost: {authority}\r\n{headers}\r\n"

@@ -27,7 +27,7 @@ from itertools import pairwise
 from math import inf, nan
 from typing import Any, Generic, Self, TypeVar
 
-from benchmarks.retrying_client import Error, GaveUp, RetryingClient
+from benchmarks.retrying_client import TIMEOUT_S, Error, GaveUp, RetryingClient
 
 BATCH = 10
 LONG_POLL_S = 5
@@ -44,7 +44,8 @@ class Workload:
     `connections`: the most sends under way, with those that wait for a retry. A further one is skipped.
     `groups`: of each queue; with any, the queues are FIFO.
     `has_topic`: a send is a publish to a topic, which copies it to every queue. Each copy counts as a message.
-    `backlog`: so many messages are stored before the consumers begin."""
+    `backlog`: so many messages are stored before the consumers begin.
+    `send_timeout_s`: how long a send waits for its answer before it is retried."""
 
     queues: int = 10
     consumers: int = 4
@@ -53,6 +54,7 @@ class Workload:
     groups: int = 0
     has_topic: bool = False
     backlog: int = 0
+    send_timeout_s: float = TIMEOUT_S
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,12 +96,14 @@ class Span:
 @dataclass(frozen=True, slots=True)
 class Outcome:
     """What became of all messages. `missing` were acknowledged, and not delivered. `duplicates` counts deliveries after
-    the first. `out_of_order` came after a message of their FIFO group whose send began after their acknowledgement."""
+    the first, and `stored_twice` those of them with another message id. `out_of_order` came after a message of their
+    FIFO group whose send began after their acknowledgement."""
 
     acknowledged: int
     missing: int
     duplicates: int
     out_of_order: int
+    stored_twice: int = 0
 
 
 class Ledger:
@@ -107,27 +111,30 @@ class Ledger:
 
     def __init__(self) -> None:
         self._acknowledged_s: dict[int, float] = {}
-        self._delivered: set[int] = set()
+        self._delivered: dict[int, str] = {}
         self._missing: set[int] = set()
         self._latest_start_s: dict[int, float] = {}
         """By group, of the sends of its delivered messages."""
-        self._duplicates = self._out_of_order = 0
+        self._duplicates = self._out_of_order = self._stored_twice = 0
 
     @property
     def outcome(self) -> Outcome:
-        return Outcome(len(self._acknowledged_s), len(self._missing), self._duplicates, self._out_of_order)
+        return Outcome(
+            len(self._acknowledged_s), len(self._missing), self._duplicates, self._out_of_order, self._stored_twice
+        )
 
     def acknowledge(self, number: int, at_s: float) -> None:
         self._acknowledged_s[number] = at_s
         if number not in self._delivered:
             self._missing.add(number)
 
-    def deliver(self, number: int, started_s: float, group: int | None) -> bool:
+    def deliver(self, number: int, started_s: float, group: int | None, message_id: str = "") -> bool:
         """Returns whether this is its first delivery. `started_s` is when its send began."""
         if number in self._delivered:
             self._duplicates += 1
+            self._stored_twice += self._delivered[number] != message_id
             return False
-        self._delivered.add(number)
+        self._delivered[number] = message_id
         self._missing.discard(number)
         if group is not None:
             latest_s = self._latest_start_s.get(group, -inf)
@@ -163,7 +170,7 @@ class ScheduledLoad:
         self._offered, self._skipped, self._delivered = _Series[int](), _Series[int](), _Series[int]()
         self._send_s, self._failed = _Series[float](), _Series[GaveUp]()
         self._attempts, self._entry_errors = _Series[Error | None](), _Series[Error]()
-        self._client = RetryingClient(endpoints, random.Random(seed), self._attempts.add)
+        self._client = RetryingClient(endpoints, random.Random(seed), self._attempts.add, workload.send_timeout_s)
         self._urls: list[str] = []
         self._topic_arn = ""
         self._next_number = self._sending = self._deleting = 0
@@ -330,17 +337,17 @@ class ScheduledLoad:
                     "ReceiveMessage", QueueUrl=url, MaxNumberOfMessages=BATCH, WaitTimeSeconds=LONG_POLL_S
                 )
                 if messages := answer.get("Messages"):
-                    self._delivered.add(sum(self._deliver(queue, one["Body"]) for one in messages))
+                    self._delivered.add(sum(self._deliver(queue, one) for one in messages))
                     await self._delete(url, [one["ReceiptHandle"] for one in messages])
                     continue
             except GaveUp as failure:
                 self._failed.add(failure)
             await asyncio.sleep(_PAUSE_S)
 
-    def _deliver(self, queue: int, body: str) -> bool:
-        written, started_s, _ = body.split(" ", 2)
+    def _deliver(self, queue: int, message: Mapping[str, Any]) -> bool:
+        written, started_s, _ = message["Body"].split(" ", 2)
         number = int(written) + (queue - int(written)) % self._copies
-        return self._ledger.deliver(number, float(started_s), self._find_group(number))
+        return self._ledger.deliver(number, float(started_s), self._find_group(number), message["MessageId"])
 
     async def _delete(self, url: str, handles: Sequence[str]) -> None:
         """Like an SDK, it does not repeat the entries that failed. Raises GaveUp."""

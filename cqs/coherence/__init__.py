@@ -15,5 +15,8 @@ A folder imports only those that stand above it here, which a contract in pyproj
     paths/                      all that sends, receives, deletes and moves use
     build                       chooses the set-up, connects the mechanisms, and declares what other packages may use
 
+Before a cluster's store stands the scheduler (`cqs.store.cassandra.driver.scheduler`). It lets the calls
+of consumers pass those of senders, and both pass the loops here, so no mechanism limits its own requests in flight.
+
 Each mechanism is a class that owns its state and belongs to one event loop.
 """

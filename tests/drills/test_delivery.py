@@ -20,6 +20,7 @@ import pytest
 import uvloop
 
 from benchmarks import proc
+from benchmarks.retrying_client import Error
 from benchmarks.scheduled_load import Outcome, ScheduledLoad, Span, Workload
 from benchmarks.throttle import ProcessTree, throttled_tree
 from deploy.cluster.api_node import ApiNode
@@ -130,6 +131,7 @@ def check_safety(nodes: Sequence[ApiNode], *outcomes: Outcome) -> None:
         launcher.check_log(node.read_log())
     for outcome in outcomes:
         assert outcome.acknowledged and not outcome.missing and not outcome.out_of_order, outcome
+        assert not outcome.stored_twice, outcome
 
 
 def check_full_rate(span: Span) -> None:
@@ -274,6 +276,35 @@ def test_a_fresh_ring_of_three_delivers_from_its_first_second(seed):
 def cluster() -> Iterator[Cluster]:
     with Cluster({"dc1": Share(cassandra=1, redis=2, api=2)}) as cluster:
         yield cluster
+
+
+@needs("redis-server", "java", "mvn")
+@on_uvloop
+async def test_a_storm_of_retries_stores_no_message_twice(cluster, seed):
+    """In a short pause of Cassandra, all attempts of an impatient sender overlap. In a long one, the writes of a
+    patient sender end with an unknown outcome, and are applied afterwards."""
+    endpoints, (cassandra,) = [node.endpoint for node in cluster.apis], cluster.ring.nodes
+    async with (
+        ScheduledLoad(endpoints, Workload(send_timeout_s=0.5), seed) as impatient,
+        ScheduledLoad(endpoints, Workload(), seed) as patient,
+    ):
+        patient.rate = RATE / 2
+        begun = await impatient.run(RECOVERY_S, RATE / 2)
+        for pause_s in (1.4, 1.4, 3, 3, 12):
+            cassandra.pause()
+            try:
+                await impatient.run(pause_s)
+            finally:
+                cassandra.resume()
+            await impatient.run(STEP_S)
+        after = await recover(impatient, RATE / 2)
+        spans = [show("pauses", load, load.summarize(begun.end_s, after.start_s)) for load in (impatient, patient)]
+        outcomes = [await drain(patient), await drain(impatient)]
+
+    check_safety(cluster.apis, *outcomes)
+    assert spans[0].errors.get(Error("SendMessage", 0, "TimeoutError"), 0) > RATE, "that was no storm"
+    assert any(error.action == "SendMessage" and error.status == 503 for error in spans[1].errors), spans[1].errors
+    check_full_rate(after)
 
 
 @needs("redis-server", "java", "mvn")

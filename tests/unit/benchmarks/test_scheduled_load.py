@@ -82,6 +82,8 @@ def test_a_message_is_missing_from_its_acknowledgement_until_its_delivery():
 
     assert firsts == [True, False]
     assert ledger.outcome == Outcome(acknowledged=2, missing=1, duplicates=1, out_of_order=0)
+    ledger.deliver(1, 0, None, "another id")
+    assert (ledger.outcome.duplicates, ledger.outcome.stored_twice) == (2, 1)
 
 
 @pytest.mark.parametrize(("second_start_s", "second_group", "count"), [(3, 0, 1), (1, 0, 0), (3, 1, 0)])
