@@ -31,8 +31,9 @@ from cqs.queue import GENERATION_BITS, Queue
 
 BYTES_MAX = 64 << 20
 SEGMENT_BYTES = 2 << 20
-PAGE_BYTES = 128 << 10
-"""How much of the log is read or sorted in one step."""
+PAGE_BYTES = 1 << 20
+"""How much of the log is read or sorted in one step, which takes milliseconds. On a busy server each step also waits
+for its turn, so a retry must not need hundreds."""
 MATCHES_MAX = 16
 """A key with more records than this is not that of one call."""
 REREAD_S = 1.0

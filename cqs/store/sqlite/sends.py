@@ -17,9 +17,14 @@ def read_bounds(connection: sqlite3.Connection) -> tuple[int | None, int | None]
 
 
 def read(start: int, end: int, connection: sqlite3.Connection) -> list[bytes]:
-    """Returns the records of the rows with start < position ≤ end."""
-    found = connection.execute("SELECT records FROM sends WHERE position > ? AND position <= ?", (start, end))
-    return [records for (records,) in found if isinstance(records, bytes)]
+    """Returns the records of the rows with start < position ≤ end. SQLite joins them, since for each row of a result
+    this thread must win the GIL from the event loop."""
+    rows = "FROM sends WHERE position > ? AND position <= ? AND typeof(records) = 'blob'"
+    select = f"SELECT CAST(group_concat(records, '') AS BLOB), sum(length(records)) {rows}"
+    joined, size = connection.execute(select, (start, end)).fetchone()
+    if joined and len(joined) == size:  # An old SQLite cuts it off at the first zero byte.
+        return [joined]
+    return [records for (records,) in connection.execute(f"SELECT records {rows}", (start, end))]
 
 
 def find_obsolete(start: int, now_ms: int, connection: sqlite3.Connection) -> int | None:

@@ -1,10 +1,12 @@
 """Retried sends on SQLite."""
 
 import sqlite3
+from contextlib import closing
 
 import pytest
 
 from cqs.errors import OutcomeUnknown
+from cqs.store.sqlite import sends
 from cqs.store.sqlite.schema import PAGE_BYTES
 from tests.contract.sqlite.damage import zero
 from tests.contract.sqlite.home import BrokenConnection, SqliteHome
@@ -34,6 +36,29 @@ async def test_the_writer_process_stores_the_keys(tmp_path, clock):
     await home.close()
 
     assert home.ask("SELECT length(records) FROM sends") == [(44,)]
+
+
+class CutAtZero(bytearray):
+    """Stands for `group_concat` in a SQLite that takes its result for a C string."""
+
+    def step(self, value, _separator):
+        self.extend(value)
+
+    def finalize(self):
+        return bytes(self).partition(b"\0")[0]
+
+
+def test_rows_are_read_as_one_and_whole_even_if_sqlite_cannot_join_them():
+    with closing(sqlite3.connect(":memory:")) as connection:
+        connection.execute("CREATE TABLE sends (position INTEGER PRIMARY KEY, records)")
+        connection.executemany(
+            "INSERT INTO sends VALUES (?, ?)", enumerate([b"x", b"a\0\xff", "damaged", b"\0b", b"y"])
+        )
+
+        assert sends.read(0, 3, connection) == [b"a\0\xff\0b"] or sqlite3.sqlite_version_info < (3, 40)
+        assert sends.read(4, 9, connection) == []
+        connection.create_aggregate("group_concat", 2, CutAtZero)
+        assert b"".join(sends.read(0, 3, connection)) == b"a\0\xff\0b"
 
 
 async def test_a_damaged_page_of_the_recent_sends_stops_no_send(home, clock):
