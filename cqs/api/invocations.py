@@ -1,7 +1,12 @@
-"""Reads the two headers by which the AWS SDKs identify a call and number its attempts.
+"""Reads the headers by which the AWS SDKs identify a call and number its attempts.
 
-amz-sdk-invocation-id: 6f1c…       the same in each attempt
-amz-sdk-request: attempt=2; max=3
+                the id, the same in each attempt    the second attempt
+    most SDKs   amz-sdk-invocation-id               amz-sdk-request: attempt=2; max=3
+    older Ruby  amz-sdk-invocation-id               amz-sdk-request: attempt=1; max=3
+    PHP         aws-sdk-invocation-id               aws-sdk-retry: 1/40, or as most SDKs
+
+Only the User-Agent tells Ruby's second attempt from the first of another SDK. A number that is too high is harmless,
+since an attempt is only answered from one with another number. It just takes the slower way of a retry.
 
 Keys are stored, so their definition must not change. MD5 is enough for them: to match another caller's key would take
 a preimage, not a collision.
@@ -22,32 +27,54 @@ from cqs.invocation import ATTEMPT_MAX, Invocation
 from cqs.shapes.batches import SendMessageBatchRequestEntry
 from cqs.shapes.messages import SendMessageRequest
 
-ID, ATTEMPTS = b"amz-sdk-invocation-id", b"amz-sdk-request"
+_RUBY_MINOR_FROM_ONE = 260
+"""From this version on, aws-sdk-core counts from 1. Some before it do too, so their numbers are one too high."""
+_RUBY_MARK = b"\n"
+"""Begins an id whose attempts are renumbered. No header contains it, so they never meet those of another client that
+sends the same id."""
+_match_ruby = re.compile(rb"aws-sdk-ruby3/3\.([0-9]{1,9})\.").match
+_match_retries = re.compile(rb"([0-9]{1,9})/").match
 _find_attempt = re.compile(rb"(?:^|;) *attempt=([0-9]{1,9}) *(?:;|$)").search
 _encode = msgspec.msgpack.Encoder().encode
 _UUID_LENGTH = 36
 _INDEXES = [bytes([index]) for index in range(256)]
 
 
+def read_attempt(head: Head) -> tuple[bytes, int]:
+    """Returns the call's id, or b"" if it has none, and the attempt's number from 1. A call that gives no number is a
+    first attempt."""
+    call_id, numbering = head.get(b"amz-sdk-invocation-id"), head.get(b"amz-sdk-request")
+    if not call_id:
+        if not (call_id := head.get(b"aws-sdk-invocation-id")):
+            return b"", 1
+        if retries := _match_retries(head.get(b"aws-sdk-retry", b"")):
+            return call_id, min(int(retries[1]) + 1, ATTEMPT_MAX)
+    if not numbering:
+        return call_id, 1
+    if (ruby := _match_ruby(head.get(b"user-agent", b""))) and int(ruby[1]) < _RUBY_MINOR_FROM_ONE:
+        return _RUBY_MARK + call_id, _parse_attempt(numbering, 1)
+    return call_id, _parse_attempt(numbering)
+
+
 def read_invocation(request: Request, head: Head, caller: Caller) -> Invocation | None:
     """Returns the identity of the call, or None if it has no id. The key leaves out the host, the signature and the
     access key, which may differ between attempts."""
-    call_id = head.get(ID)
+    call_id, attempt = read_attempt(head)
     if not call_id:
         return None
     key = _digest((call_id, caller.account, caller.user_id, head.get(b"x-amz-target"), request.target, request.body))
-    return Invocation(key, parse_attempt(head.get(ATTEMPTS, b"")))
+    return Invocation(key, attempt)
 
 
 def identify_receives(
-    request: Request, heads: Sequence[Head], caller: Caller, attempt: int = 1
+    request: Request, call_ids: Sequence[bytes], caller: Caller, attempt: int = 1
 ) -> tuple[Invocation | None, ...]:
     """Returns the identity of each of a caller's equal receives, or () if none has an id. Their keys are only cached,
     so they may be longer than others: one digest of what the calls share is followed by each call's id."""
     shared = b""
     found: list[Invocation | None] = []
-    for head in heads:
-        if call_id := head.get(ID):
+    for call_id in call_ids:
+        if call_id:
             shared = shared or _digest((caller.account, caller.user_id, request.target, request.body))
             found.append(Invocation(shared + (call_id if len(call_id) <= _UUID_LENGTH else _digest(call_id)), attempt))
         else:
@@ -62,7 +89,7 @@ def _digest(value: object) -> bytes:
 
 
 def identify_messages(
-    head: Head,
+    call_id: bytes,
     caller: Caller,
     queue_uid: int,
     entries: Sequence[SendMessageRequest | SendMessageBatchRequestEntry],
@@ -70,7 +97,6 @@ def identify_messages(
 ) -> list[tuple[Invocation, bytes]] | None:
     """Returns the identity of each message of a send with the MD5 of its body, or None if the call has no id or is not
     valid Unicode. The answer needs that MD5 anyway, so the key covers it in place of the body."""
-    call_id = head.get(ID)
     if not call_id:
         return None
     digest, contents = new_md5(), []
@@ -97,7 +123,6 @@ def identify_messages(
 
 
 @lru_cache(32)
-def parse_attempt(header: bytes) -> int:
-    """Returns the attempt's number. A call that gives none is a first attempt."""
+def _parse_attempt(header: bytes, offset: int = 0) -> int:
     found = _find_attempt(header)
-    return 1 if found is None else max(1, min(int(found[1]), ATTEMPT_MAX))
+    return 1 if found is None else max(1, min(int(found[1]) + offset, ATTEMPT_MAX))

@@ -44,7 +44,7 @@ from cqs.api.context import get_queue
 from cqs.api.dispatch import Dispatcher, log_request
 from cqs.api.families import SQS
 from cqs.api.http.memory_budget import UNCOUNTED_BYTES
-from cqs.api.invocations import ATTEMPTS, identify_messages, identify_receives, parse_attempt
+from cqs.api.invocations import identify_messages, identify_receives, read_attempt
 from cqs.api.operations import BY_NAME, BY_TARGET, Operation
 from cqs.api.parking import Parked, Parking
 from cqs.api.protocol.codec import REQUEST_ID
@@ -95,13 +95,15 @@ class Connection(Protocol):
 
 
 class _Call(msgspec.Struct, gc=False):
-    """Holds one request that is decoded and authenticated. `given` is its input."""
+    """Holds one request that is decoded and authenticated. `given` is its input. `call_id` is the SDK's id for it,
+    or b"" if its retries are not recognized."""
 
     connection: Connection
     request: Request
     head: Head
     given: Any
     caller: Caller
+    call_id: bytes
     arrived_ns: int = 0
     parked_s: float = 0.0
     """When the call was first parked, by the engine's clock. `arrived_ns` is set at the same time."""
@@ -150,9 +152,11 @@ class Pipeline:
         operation, body = self._operations.get(head.get(b"x-amz-target", b"")), request.body
         if operation is None or request.target != b"/" or len(body) > UNCOUNTED_BYTES or b"origin" in head:
             return False
-        is_retry = operation is not _DELETE and parse_attempt(head.get(ATTEMPTS, b"")) > 1
-        if is_retry and self._engine.tuning.is_retry_dedup_on:
-            return False  # A retry may have to wait for its first attempt.
+        call_id = b""
+        if operation is not _DELETE and self._engine.tuning.is_retry_dedup_on:
+            call_id, attempt = read_attempt(head)
+            if attempt > 1:
+                return False  # A retry may have to wait for its first attempt.
         try:
             given: Any = _decode_receive(body) if operation is _RECEIVE else operation.decoder.decode(body)
         except (ValueError, RecursionError):  # The dispatcher meets the same error, and answers it.
@@ -176,7 +180,7 @@ class Pipeline:
                 self._loop.call_soon(self._flush)
             group = self._newest[key] = _open_group(operation, caller, given)
             self._groups.append(group)
-        group.calls.append(_Call(connection, request, head, given, caller))
+        group.calls.append(_Call(connection, request, head, given, caller, call_id))
         self._count += 1
         if self._count == CALLS_MAX:
             self._flush()
@@ -347,7 +351,9 @@ class Pipeline:
             request_bytes += len(call.request.body)
             trace_header = find_trace_header(call.head) if TRACE_ID in call.head else None
             entries = _list_entries(call) if group.is_batch else (call.given,)
-            identities = needs_invocation and identify_messages(call.head, call.caller, queue.uid, entries, attempt=1)
+            identities = needs_invocation and identify_messages(
+                call.call_id, call.caller, queue.uid, entries, attempt=1
+            )
             for entry in entries:
                 given = messages.parse_message(
                     engine, queue, entry, trace_header, identities.pop(0) if identities else None
@@ -432,8 +438,8 @@ class Pipeline:
         try:
             on_empty = park if may_park else None
             if engine.tuning.is_retry_dedup_on:
-                heads = [call.head for call in group.calls]
-                if invocations := identify_receives(group.calls[0].request, heads, group.caller):
+                call_ids = [call.call_id for call in group.calls]
+                if invocations := identify_receives(group.calls[0].request, call_ids, group.caller):
                     options = msgspec.structs.replace(options, invocations=invocations)
             shares = await receive.receive_for_all(engine, queue, options, len(group.calls), on_empty=on_empty)
             if 0 < len(shares) < len(group.calls):

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 from cqs.api.auth.access import OpenAccess
 from cqs.api.auth.cors import Origins
 from cqs.api.dispatch import Dispatcher
-from cqs.api.invocations import ATTEMPTS, parse_attempt
+from cqs.api.invocations import read_attempt
 from cqs.api.pipeline import Pipeline
 from cqs.api.request import Head, Reply, Request, RequestIds
 from cqs.api.urls import BaseUrls
@@ -108,7 +108,7 @@ class Api:
         body = json.dumps({"QueueUrl": f"http://localhost/{name.account}/{name.name}", **members}).encode()
         connection, request = _Connection(), Request(b"POST", b"/", [], body, head=head)
         if not self._pipeline.offer(connection, request, head):
-            assert parse_attempt(head.get(ATTEMPTS, b"")) > 1
+            assert read_attempt(head)[1] > 1
             connection.dispatch(request, None)
         try:
             reply = await connection.result

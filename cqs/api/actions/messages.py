@@ -18,7 +18,7 @@ from cqs.api.actions.message_attributes import (
     to_wire,
 )
 from cqs.api.context import Context
-from cqs.api.invocations import ATTEMPTS, identify_messages, identify_receives, parse_attempt
+from cqs.api.invocations import identify_messages, identify_receives, read_attempt
 from cqs.api.request import HELD, read_held_ms
 from cqs.errors import StoreBehind, StoreUnavailable
 from cqs.identity import Caller
@@ -97,8 +97,8 @@ async def receive_message(
     if not context.client.is_client_there():
         return ReceiveMessageResult(messages=[])
     if context.engine.tuning.is_retry_dedup_on:
-        attempt = parse_attempt(context.head.get(ATTEMPTS, b""))
-        invocations = identify_receives(context.request, [context.head], context.caller, attempt)
+        call_id, attempt = read_attempt(context.head)
+        invocations = identify_receives(context.request, [call_id], context.caller, attempt)
         options = msgspec.structs.replace(options, invocations=invocations)
     wait_ms, began_ns = receive.get_wait_ms(queue, options), perf_counter_ns()
     if HELD in context.head or context.request.waited_ms:  # The client's timeout has been running.
@@ -154,8 +154,9 @@ def identify(
 ) -> Sequence[tuple[Invocation, bytes] | None]:
     """Returns what `parse_message` needs to make a retry of each message known. FIFO sends have their own ids."""
     is_needed = context.engine.tuning.is_retry_dedup_on and not queue.settings.is_fifo
-    head, attempt = context.head, parse_attempt(context.head.get(ATTEMPTS, b""))
-    return (is_needed and identify_messages(head, context.caller, queue.uid, entries, attempt)) or [None] * len(entries)
+    call_id, attempt = read_attempt(context.head)
+    found = is_needed and identify_messages(call_id, context.caller, queue.uid, entries, attempt)
+    return found or [None] * len(entries)
 
 
 def parse_message(

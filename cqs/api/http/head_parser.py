@@ -36,7 +36,7 @@ _NAMES_BYTES_MAX, USES_BEFORE_COMPILING = 1_024, 64
 """A list of field names gets its own pattern only up to this size, and after this many uses. Compiling takes
 milliseconds, which a client must not be able to cause with each request."""
 _VARYING = frozenset(
-    {b"authorization", b"amz-sdk-invocation-id", b"content-length", b"traceparent", b"x-amzn-trace-id"}
+    b"authorization amz-sdk-invocation-id aws-sdk-invocation-id content-length traceparent x-amzn-trace-id".split()
 )
 """The fields that differ between a client's requests. A head's start is all before the first of them."""
 _START_FIELDS_MIN, _START_BYTES_MAX, _STARTS_MAX = 3, 4_096, 256

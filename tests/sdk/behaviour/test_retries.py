@@ -15,10 +15,11 @@ pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("new_topic")]  # It leav
 
 @pytest.fixture
 def retry(server, monkeypatch):
-    """Makes a call whose first answer is lost, and returns the second. `meanwhile` runs between the attempts."""
+    """Makes a call whose first answer is lost, and returns the second. `meanwhile` runs between the attempts.
+    `rewrite` changes each attempt's headers."""
     replace_in(monkeypatch, botocore.endpoint, "time.sleep", lambda _: None)
 
-    def call(method, meanwhile=lambda: None, **members):
+    def call(method, meanwhile=lambda: None, rewrite=lambda _: None, **members):
         def should_lose(number):
             if number == 1:
                 meanwhile()
@@ -29,6 +30,7 @@ def retry(server, monkeypatch):
             client = boto3.client(
                 "sns" if "TopicArn" in members else "sqs", "us-east-1", endpoint_url=proxy.url, **keys
             )
+            client.meta.events.register("before-send", lambda request, **_: rewrite(request.headers))
             answer = getattr(client, method)(**members)
             client.close()
         assert answer["ResponseMetadata"]["RetryAttempts"] == 1
@@ -83,6 +85,30 @@ def test_each_subscriber_gets_one_envelope_with_the_id_that_the_publisher_is_tol
 
     envelopes = [json.loads(one["Body"]) for url in urls for one in take_exactly(sqs, url, 1)]
     assert list_ids(envelopes) == [answer["MessageId"]] * 2
+
+
+def count_retries(headers):
+    return int(b"attempt=2" in headers.pop("amz-sdk-request"))
+
+
+def write_as_php(headers):
+    headers["aws-sdk-invocation-id"] = headers.pop("amz-sdk-invocation-id")
+    headers["aws-sdk-retry"] = f"{count_retries(headers)}/0"
+
+
+def write_as_ruby(headers):
+    headers["User-Agent"] = "aws-sdk-ruby3/3.211.0"
+    headers["amz-sdk-request"] = f"attempt={count_retries(headers)}; max=3"
+
+
+@pytest.mark.parametrize("rewrite", [write_as_php, write_as_ruby])
+def test_a_publish_with_the_headers_of_another_sdk_is_delivered_once(sqs, new_topic, subscribe, retry, rewrite):
+    topic = new_topic()
+    url = subscribe(topic)[0]
+
+    answer = retry("publish", rewrite=rewrite, TopicArn=topic, Message="tea")
+
+    assert json.loads(take_exactly(sqs, url, 1)[0]["Body"])["MessageId"] == answer["MessageId"]
 
 
 def test_a_retried_receive_does_not_stop_a_fifo_group(sqs, new_fifo, retry):
