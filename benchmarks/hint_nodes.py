@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncGenerator, Sequence
 
 from benchmarks.simulated import LoopClock
 from cqs import ids
@@ -46,7 +46,7 @@ class FarStore(MemoryStore):
 
     async def scan(
         self, queue: Queue, start: int = 0, end: int = ids.END, *, has_leases: bool = True
-    ) -> AsyncIterator[list[Stored]]:
+    ) -> AsyncGenerator[list[Stored]]:
         await self._way()
         async for page in super().scan(queue, start, end, has_leases=has_leases):
             await self._way()

@@ -192,7 +192,7 @@ def _run_workers(loaded: Loaded[Config], sockets: Sequence[socket.socket], certi
 def build_loops(engine: Engine) -> list[Loop]:
     """Returns the engine's background loops."""
     return [
-        *heartbeat.build_loops(engine),
+        *(() if engine.cluster.is_standalone else heartbeat.build_loops(engine)),
         revisibility.build_loop(engine),
         move_runner.build_loop(engine),
         reconciliation.build_loop(engine),

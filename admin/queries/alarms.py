@@ -175,7 +175,7 @@ def _failing_messages(context: RequestContext, is_wanted: Callable[[QueueName], 
 
 
 def _describe_scope(context: RequestContext) -> str:
-    return "" if context.console.engine.cluster.is_standalone else " on this node"
+    return "" if context.console.about.nodes is None else " on this node"
 
 
 def _is_suspect(depth: Depth, now_ms: int, in_flight_max: int) -> bool:

@@ -44,7 +44,6 @@ from cqs.api.request import SLICE_BYTES, STANDBY, VIEW, Client, Head, Reply, Req
 from cqs.api.urls import BaseUrls
 from cqs.auth.credentials import KeysOutdated
 from cqs.clock import Clock
-from cqs.cluster.view import ViewVersion
 from cqs.errors import (
     Deposed,
     MissingAuthenticationToken,
@@ -191,7 +190,7 @@ class Dispatcher:
         self._record: Callable[[str, str, int], None] = engine.metrics.calls.record
         self._failures = FailureLog(engine.clock)
         self._refusals = RefusalLog(engine.clock, engine.accounts, self._proxies)
-        self._view = None if is_strict or engine.cluster.is_standalone else ViewVersion(engine.cluster.membership)
+        self._view = None if is_strict else engine.cluster.view
         self._is_strict = is_strict
 
     def check(self, request: Request, head: Head, family: Family) -> Caller:

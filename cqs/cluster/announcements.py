@@ -22,9 +22,8 @@ class Announcements:
     """Sends and receives one node's announcements, and keeps each until it has been stored or applied. Belongs to one
     event loop."""
 
-    def __init__(self, coordination: Coordination, *, is_standalone: bool = False) -> None:
+    def __init__(self, coordination: Coordination) -> None:
         self._coordination = coordination
-        self._is_standalone = is_standalone
         self._publishing = 0
         self.outbox: list[Announcement] = []
         self.inbox: list[Announcement] = []
@@ -35,8 +34,6 @@ class Announcements:
     async def publish(self, announcement: Announcement) -> None:
         """Announces now if possible, else at a later heartbeat. Postponed announcements go first; concurrent calls each
         send their own. Never raises."""
-        if self._is_standalone:
-            return
         self.outbox.append(announcement)
         self._publishing += 1
         try:

@@ -18,10 +18,11 @@ from cqs.cluster.announcements import Announcements
 from cqs.cluster.failover import Failover
 from cqs.cluster.homes import Homes
 from cqs.cluster.leadership import Leadership
-from cqs.cluster.membership import Membership
+from cqs.cluster.membership import SKEW_MS_MAX, Membership
+from cqs.cluster.view import ViewVersion
 from cqs.features import NAMES, Feature
 from cqs.sharding.shard import Shard
-from cqs.store.coordination import Coordination, MemoryCluster, MemoryCoordination, Node, keep_newest
+from cqs.store.coordination import Announcement, Coordination, MemoryCluster, MemoryCoordination, Node, keep_newest
 from cqs.store.election import Election
 from cqs.store.global_store import GlobalStore
 
@@ -44,6 +45,10 @@ class Cluster:
     maintenance: Leadership
     """The lease of the node that maintains the caches of its data centre."""
     is_standalone: bool = False
+    skew_ms: int = 0
+    """How far the clock of a node that serves at the same time may differ from this one's."""
+    view: ViewVersion | None = None
+    """The version of the list of nodes that clients are told, if there is such a list."""
     homes: Homes | None = None
     """Tracks which data centre serves each shard. It is None if the store has one data centre."""
     remote_datacenters: Sequence[str] = ()
@@ -51,6 +56,7 @@ class Cluster:
     router: Router | None = None
     """Finds each shard's cache server. It is None if the cache is in this process."""
     failover: Failover | None = None
+    """Takes failed cache servers out of the stored list. It is None if there is no such list."""
     election: Election | None = None
     """Decides which server of a pair is active. It is None outside a pair."""
 
@@ -118,19 +124,24 @@ class Cluster:
             await self.membership.leave()
 
 
+class _StandaloneCoordination(MemoryCoordination):
+    async def announce(self, announcement: Announcement) -> None:
+        """Drops the announcement, since no node would read it."""
+
+
 def build_standalone(
     clock: Clock | None = None, router: Router | None = None, election: Election | None = None
 ) -> Cluster:
     """Builds the cluster of a node that has no peers."""
     clock = clock or SystemClock()
-    coordination = MemoryCoordination(MemoryCluster(clock))
+    coordination = _StandaloneCoordination(MemoryCluster(clock))
     me = Node(name="alone", started_ms=clock.now_ms(), beat_ms=clock.now_ms(), is_open=True)
     leadership = Leadership(coordination, clock, _LEADER, me.name).hold_forever()
     return Cluster(
         clock,
         coordination,
         Membership(coordination, clock, me),
-        Announcements(coordination, is_standalone=True),
+        Announcements(coordination),
         leadership=leadership,
         bootstrap=Leadership(coordination, clock, _BOOTSTRAP, me.name),
         maintenance=leadership,
@@ -156,14 +167,17 @@ def build_clustered(
     holder = f"{datacenter} {me.name} {nonce}".strip()
     leadership = Leadership(coordination, clock, _LEADER, holder)
     local = Leadership(coordination, clock, f"{_MAINTENANCE} {datacenter}", holder)
+    membership = Membership(coordination, clock, msgspec.structs.replace(me, features=NAMES), router)
     return Cluster(
         clock,
         coordination,
-        Membership(coordination, clock, msgspec.structs.replace(me, features=NAMES), router),
+        membership,
         Announcements(coordination),
         leadership=leadership,
         bootstrap=Leadership(coordination, clock, f"{_BOOTSTRAP} {datacenter}".strip(), holder),
         maintenance=local if datacenter else leadership,
+        skew_ms=SKEW_MS_MAX,
+        view=ViewVersion(membership),
         homes=Homes(coordination, clock, datacenter, me.name) if datacenter else None,
         remote_datacenters=remote_datacenters,
         global_store=global_store,

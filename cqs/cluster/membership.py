@@ -34,6 +34,8 @@ NODE_TTL_MS = 5_000
 LEASE_S = NODE_TTL_MS / 1_000 - 1
 """No other node takes this one for dead within this time from before a heartbeat."""
 AHEAD_MS_MAX = 5_000
+SKEW_MS_MAX = 2 * AHEAD_MS_MAX
+"""The most that two acceptable clocks may differ by."""
 CLOCK_CHECK_S, AGREED_MS = 5.0, 500
 """While this node's clock is within AGREED_MS of the store's, the store's is read only so often."""
 MISSED_MAX = 3

@@ -121,7 +121,7 @@ async def remove_server(cluster: Cluster, address: str) -> None:
 
 
 async def _check_changeable(cluster: Cluster) -> Router:
-    if cluster.router is None or cluster.is_standalone:
+    if cluster.router is None or cluster.failover is None:
         raise UnsupportedOperation(
             "Only a cluster on Cassandra and Redis changes its list while it runs. Change the setting "
             "redis, and restart this server."
@@ -202,7 +202,7 @@ def _with_state(cluster: Cluster, server: ListedServer, state: ServerState) -> L
 
 
 def _name_unreaching(cluster: Cluster, router: Router, name: str) -> tuple[str, ...]:
-    if cluster.is_standalone:
+    if cluster.failover is None:  # No heartbeat tells what this node reaches.
         return (cluster.name,) if name in router.list_lost() else ()
     serving = filter_serving(cluster.membership.nodes)
     return tuple(node.name for node in find_unreaching(serving, name))

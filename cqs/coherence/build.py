@@ -30,8 +30,8 @@ from cqs.coherence.paths.read_path import ReadPath
 from cqs.coherence.paths.shard_router import ShardRouter
 from cqs.coherence.paths.transfer import Transfer
 from cqs.coherence.paths.write_path import WritePath
-from cqs.coherence.queues.activity import Activity
-from cqs.coherence.queues.registry_sync import RegistrySync
+from cqs.coherence.queues.activity import Activity, StandaloneActivity
+from cqs.coherence.queues.registry_sync import RegistrySync, StandaloneRegistrySync
 from cqs.coherence.recovery.fallback import Fallback
 from cqs.coherence.recovery.handoff import Handoff
 from cqs.coherence.recovery.late_receives import LateReceives
@@ -47,16 +47,16 @@ from cqs.coherence.retention.expiry import Expiry
 from cqs.coherence.retries.cluster import ClusterRetries
 from cqs.coherence.retries.interface import Retries
 from cqs.coherence.retries.local import LocalRetries
-from cqs.coherence.retries.originals import Originals
+from cqs.coherence.retries.originals import Originals, StandaloneOriginals
 from cqs.coherence.retries.replaced_copies import ReplacedCopies
 from cqs.coherence.shared import Shared
-from cqs.coherence.state.dirty_marks import DirtyMarks
+from cqs.coherence.state.dirty_marks import DirtyMarks, StandaloneMarks
 from cqs.coherence.state.dirty_set import DirtySet
 from cqs.coherence.state.epochs import Epochs
 from cqs.coherence.state.fallback_leases import FallbackLeases
 from cqs.coherence.state.idle import IdleQueues
 from cqs.coherence.state.releases import Releases
-from cqs.coherence.state.windows import Windows
+from cqs.coherence.state.windows import StandaloneWindows, Windows
 from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.message import Attribute
 from cqs.queue import Queue
@@ -107,19 +107,20 @@ class Coherence:
         window_size: int,
     ) -> None:
         clock, store, cluster = shared.clock, shared.store, shared.cluster
-        self._cluster = cluster
-        activity = self.activity = Activity(shared)
+        self._cluster, is_standalone = cluster, cluster.is_standalone
+        activity = self.activity = (StandaloneActivity if is_standalone else Activity)(shared)
         faults = self.faults = FaultRecorder(shared, activity)
         settler = None if intent_log is None else Settler(intent_log, clock, store, shared.scans, is_local=is_local)
         intents = self.intents = Intents(shared, intent_log, settler)
         missing = MissingMessages(shared, intent_log)
-        sync = self.registry_sync = RegistrySync(shared, on_queue_gone, lambda shard: self.idle.forget(shard))
+        build_sync = StandaloneRegistrySync if is_standalone else RegistrySync
+        sync = self.registry_sync = build_sync(shared, on_queue_gone, lambda shard: self.idle.forget(shard))
         entries = self.entries = Entries(shared)
-        windows = self.windows = Windows(shared, window_size)
+        windows = self.windows = (StandaloneWindows if is_standalone else Windows)(shared, window_size)
         epochs = self.epochs = Epochs(shared, entries, windows, faults)
         dirty = self.dirty = DirtySet()
         leases = self.fallback_leases = FallbackLeases(shared, entries, epochs)
-        marks = self.marks = DirtyMarks(shared, dirty, leases)
+        marks = self.marks = (StandaloneMarks if is_standalone else DirtyMarks)(shared, dirty, leases)
         idle = self.idle = IdleQueues(shared, activity, epochs, dirty)
         guard = self.clock_guard = ClockGuard(clock, store, None if cluster.election is None else SystemClock())
         guard.on_step = faults.note_clock_step
@@ -133,7 +134,8 @@ class Coherence:
             guard,
             is_tag_on=not is_strict,
             move=lambda queue, target, reasons: self.dead_letters.move_stored(queue, target, reasons),
-            reload=lambda queue: self.filler.reload(queue),
+            # In a cluster, the mark has the sweep's next pass look at the shard.
+            reload=(lambda queue: self.filler.reload(queue)) if is_standalone else activity.mark,
         )
         self.damaged = DamagedMessages(shared, expiry, idle)
 
@@ -157,8 +159,9 @@ class Coherence:
         self.handoff = Handoff(shared, dirty, marks, filler, repair)
         self.sweep = Sweep(shared, activity, entries, dirty, expiry, filler, repair)
         self.replaced_copies = records and ReplacedCopies(shared, records)
+        build_originals = StandaloneOriginals if is_standalone else Originals
         # A message that is stored again must keep its bytes, encrypted or not.
-        originals = Originals(replace(shared, store=raw_store), activity, sync, entries, epochs, marks, updates)
+        originals = build_originals(replace(shared, store=raw_store), activity, sync, entries, epochs, marks, updates)
         lost, late = LostLeases(shared, filler, releases), LateReceives(shared, releases)
         suspect = self.suspect = SuspectCache(shared, sync, marks, leases, updates, releases, lost)
         uncached = WithoutCache(shared, sync, marks, filler, fallback, retries)
@@ -234,9 +237,11 @@ class Coherence:
         await self.marks.step()
 
     async def stop(self) -> None:
-        """Repairs what the caches did not confirm, as far as they respond, and removes the marks that it can."""
-        await self.repair.step()
-        await self.marks.remove_unneeded(is_stopping=True)
+        """Repairs what the caches did not confirm, as far as they respond, and removes the marks that it can. A
+        standalone node need not, since its start refills the cache."""
+        if not self._cluster.is_standalone:
+            await self.repair.step()
+            await self.marks.remove_unneeded(is_stopping=True)
 
     def is_dirty(self, shard: Shard) -> bool:
         """Returns whether the shard's cache has missed a change by this node."""

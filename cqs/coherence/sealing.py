@@ -20,7 +20,7 @@ import re
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import TypeVar, cast
+from typing import TypeVar
 
 import msgspec
 import structlog
@@ -37,7 +37,7 @@ from cqs.metrics.timed import wrapped
 from cqs.queue import Queue
 from cqs.sharding.shard import Shard
 from cqs.store.global_store import GlobalStore
-from cqs.store.interface import Claim, LocalStore, Move, Store, Wanted
+from cqs.store.interface import Claim, Move, Store, Wanted
 
 T = TypeVar("T")
 _SHA_256 = re.compile(r"[0-9a-f]{64}")
@@ -64,16 +64,16 @@ class Sealing:
     keys: KeyRing
     is_on: bool
 
-    def wrap_store(self, store: Store, contract: type, everywhere: GlobalStore | None = None) -> Store:
+    def wrap_store(self, store: Store, everywhere: GlobalStore | None = None) -> Store:
         """Returns the store with encryption around it. `everywhere` is needed if there are other data centres."""
-        sealed = _SealedStore(cast(LocalStore, store), self.keys, everywhere, store.read)
+        sealed = _SealedStore(store, self.keys, everywhere, store.read)
         writes = ("append", "append_all", "move") if self.is_on else ()
-        return _override(store, contract, sealed, ("read", "claim", "claim_all", *writes))
+        return _override(store, Store, sealed, ("read", "claim", "claim_all", *writes))
 
     def wrap_global_store(self, everywhere: GlobalStore, store: Store) -> GlobalStore:
         """Returns the store of all data centres, with its reads decrypted. What does not decrypt is recorded in the
         damage of `store`."""
-        sealed = _SealedStore(cast(LocalStore, store), self.keys, everywhere, everywhere.read)
+        sealed = _SealedStore(store, self.keys, everywhere, everywhere.read)
         return _override(everywhere, GlobalStore, sealed, ("read",))
 
     def wrap_cache(self, cache: QueueCache) -> QueueCache:
@@ -127,7 +127,7 @@ def _unseal(keys: KeyRing, storage_id: int, message: Message) -> Message:
 
 @dataclass(frozen=True, slots=True)
 class _SealedStore:
-    store: LocalStore
+    store: Store
     keys: KeyRing
     everywhere: GlobalStore | None
     read_sealed: Callable[[Queue, Sequence[int]], Awaitable[list[Message]]]

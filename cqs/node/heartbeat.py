@@ -27,9 +27,7 @@ _log = structlog.get_logger("cqs.heartbeat")
 
 
 def build_loops(engine: Engine) -> list[Loop]:
-    """Returns both loops, or none on a standalone node."""
-    if engine.cluster.is_standalone:
-        return []
+    """Returns both loops."""
     turns, clock, period_s = _Turns(engine), engine.clock, HEARTBEAT_MS / 1_000
     return [
         Loop("heartbeat", "Other nodes may take this node for dead.", turns.beat, period_s, clock, first_s=0),
@@ -129,8 +127,7 @@ async def leave(engine: Engine) -> None:
     confirm, as far as they respond. A mark left behind would make other nodes drop the shard, and the refill would miss
     the leases of the last moment. Raises StoreUnavailable, OutcomeUnknown."""
     try:
-        if not engine.cluster.is_standalone:
-            await engine.coherence.stop()
+        await engine.coherence.stop()
     finally:
         await engine.cluster.leave()
 

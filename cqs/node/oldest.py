@@ -28,7 +28,7 @@ from dataclasses import dataclass
 import structlog
 
 from cqs import ids
-from cqs.coherence.retention.expiry import SKEW_MS_MAX
+from cqs.cluster.membership import SKEW_MS_MAX
 from cqs.journal.journal import Journal
 from cqs.queue import Queue
 from cqs.service.engine import Engine

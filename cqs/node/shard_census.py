@@ -19,8 +19,8 @@ from dataclasses import dataclass, field
 
 from cqs import ids
 from cqs.audit.census import MESSAGES_MAX, MINUTE_MS, build_census, encode_census, find_minute_ms
+from cqs.cluster.membership import SKEW_MS_MAX
 from cqs.coherence.evidence.settling import find_generation
-from cqs.coherence.retention.expiry import SKEW_MS_MAX
 from cqs.journal.journal import Journal
 from cqs.queue import Queue
 from cqs.service.engine import Engine
@@ -160,7 +160,7 @@ def _find_end(engine: Engine, read_ms: int) -> int:
 
 def find_skew_ms(engine: Engine) -> int:
     """Returns how far the clock of another server, also one that takes over later, may differ from this one's."""
-    return 0 if engine.cluster.is_standalone and engine.cluster.election is None else SKEW_MS_MAX
+    return engine.cluster.skew_ms if engine.cluster.election is None else SKEW_MS_MAX
 
 
 async def read_earliest_ms(engine: Engine) -> int:

@@ -86,7 +86,7 @@ from cqs.runtime.sockets import is_local, local_url
 from cqs.service.engine import Engine, Tuning
 from cqs.sharding.policy import Periods
 from cqs.store.backend import Backend
-from cqs.store.interface import LocalStore, Store
+from cqs.store.interface import Store
 from cqs.util.allowed_hosts import LOCALHOST, AllowedHosts
 from cqs.util.extras import format_install_command
 
@@ -258,8 +258,7 @@ async def engine_of(
         cache, store = tracing.cache(cache), tracing.store(store)
         listeners = [*listeners, tracing.listener]
     cache, tuning = timed(cache, QueueCache, metrics.cache), _build_tuning(config, backend)
-    contract: type = LocalStore if tuning.is_local else Store
-    raw_store = timed(store, contract, metrics.store)
+    raw_store = timed(store, Store, metrics.store)
     if sealing is not None and cluster.global_store is not None:
         cluster = replace(cluster, global_store=sealing.wrap_global_store(cluster.global_store, raw_store))
     if sealing is not None and servers.is_redis:
@@ -270,7 +269,7 @@ async def engine_of(
         rng=rng,
         addresses=Addresses(clock, rng),
         cache=cache if cluster.homes is None else HomeCache(cache, cluster.homes),
-        store=raw_store if sealing is None else sealing.wrap_store(raw_store, contract, cluster.global_store),
+        store=raw_store if sealing is None else sealing.wrap_store(raw_store, cluster.global_store),
         raw_store=raw_store,
         wakeups=servers.wakeups,
         registry=registry,

@@ -28,7 +28,7 @@ from cqs.metrics.node import NodeMetrics
 from cqs.receipt import Receipts
 from cqs.service.moves.table import MoveTable
 from cqs.service.pools.rules import read_sequence
-from cqs.service.topics.registry import TopicRegistry
+from cqs.service.topics.registry import StandaloneTopicRegistry, TopicRegistry
 from cqs.service.topics.signing import SigningKeys
 from cqs.sharding.meter import LoadMeter
 from cqs.sharding.policy import Periods
@@ -70,7 +70,7 @@ class Tuning:
     """Whether concurrent sends, or deletes, of a shard are joined into one batch. It is off with tracing, since a span
     belongs to one call."""
     is_local: bool = False
-    """Whether only this node uses the store (a `LocalStore`), and the cache is in this process."""
+    """Whether only this node uses the store, and the cache is in this process."""
     scaling: Periods = field(default_factory=Periods)
     webhook_hosts: AllowedHosts = field(default_factory=AllowedHosts)
     certificate_base_url: str = ""
@@ -155,6 +155,6 @@ class Engine:
         coalescer = Coalescer(ITEMS_MAX if self.tuning.is_coalescing_on else 0)
         object.__setattr__(self, "coalescer", coalescer)
         object.__setattr__(self, "meter", LoadMeter(self.clock))
-        topics = TopicRegistry(self.store, self.rng, is_standalone=self.cluster.is_standalone)
+        topics = (StandaloneTopicRegistry if self.cluster.is_standalone else TopicRegistry)(self.store, self.rng)
         object.__setattr__(self, "topics", topics)
         object.__setattr__(self, "signing_keys", SigningKeys(self.store, self.key_ring))

@@ -20,8 +20,8 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from cqs import ids
+from cqs.cluster.membership import SKEW_MS_MAX
 from cqs.coherence.entries import to_entry
-from cqs.coherence.retention.expiry import SKEW_MS_MAX
 from cqs.errors import CacheUnavailable, StoreUnavailable
 from cqs.message import Message
 from cqs.pool import tenant_of

@@ -66,8 +66,6 @@ from cqs.topic import KEPT_ACCOUNT
 from cqs.util.aio import with_timeout
 
 GENERATION_MAX = (1 << GENERATION_BITS) - 1
-RECENT_MS = 60_000
-"""How long a deletion makes a create of its name wait. That allows for slow writes and for clocks that differ."""
 
 
 async def create(
@@ -92,10 +90,10 @@ async def create(
     await _check_wait(engine, key)
     engine.cluster.membership.check()
     queue = await queue_update.derive(engine, None, _new_queue(engine, key, region, settings, tags))
-    dropped_ms = await _retire_deleted(engine, queue)
+    dropped_ms = await engine.coherence.registry_sync.retire_deleted(queue)
     created = await _create_ready(engine, queue)
     with after_a_write(f"{key.name} was created, but other nodes may not know of it yet."):
-        await _retire_deleted(engine, created, dropped_ms)
+        await engine.coherence.registry_sync.retire_deleted(created, dropped_ms)
     log_unused_tags(engine, created, tags)
     return created if created.uid == queue.uid else _check_same(created, changes)
 
@@ -268,17 +266,6 @@ async def _create_ready(engine: Engine, queue: Queue) -> Queue:
     engine.registry.put(created)
     await engine.coherence.registry_sync.announce_changed(created)
     return created
-
-
-async def _retire_deleted(engine: Engine, queue: Queue, retired_ms: int = 0) -> int:
-    """Waits until no node sends to a deleted queue of this name, and returns the time of the last deletion. It does not
-    wait again for the deletion at `retired_ms`."""
-    if engine.cluster.is_standalone:
-        return 0
-    dropped_ms = await engine.store.dropped_ms(queue.key)
-    if dropped_ms != retired_ms and engine.clock.now_ms() - dropped_ms < RECENT_MS:
-        await engine.coherence.registry_sync.retire_earlier(queue)
-    return dropped_ms
 
 
 async def _must_deletion_wait(engine: Engine, queue: Queue) -> bool:

@@ -147,8 +147,7 @@ async def reveal(engine: Engine, shard: Shard) -> bool:
     CacheUnavailable."""
     queue = engine.registry.of_storage(shard.storage_id)
     if queue is None:
-        if engine.cluster.is_standalone:
-            await engine.cache.drop(shard)
+        await engine.coherence.registry_sync.drop_unknown(shard)
         return False
     revealed = await engine.cache.reveal(shard, queue.settings.retention_ms, MESSAGES_MAX)
     freed = (

@@ -88,7 +88,7 @@ class Backend(ABC):
     is_shared: ClassVar[bool] = False
     """Several servers and commands can reach the data at once, so all need the same master key."""
     is_local: ClassVar[bool] = True
-    """`store` is a `LocalStore`."""
+    """`store` serves one node, so one commit can hold the writes of many queues."""
     store: Store
     """The store itself, not opened yet. It can be opened once."""
     location: str

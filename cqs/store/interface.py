@@ -12,7 +12,7 @@ have happened; never a driver's error. All writes are idempotent by address, so 
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Collection, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection, Sequence
 from enum import StrEnum
 from pathlib import Path
 from typing import NamedTuple, Protocol
@@ -104,7 +104,10 @@ class Move(msgspec.Struct, frozen=True):
 
 class MessageStore(Protocol):
     """Stores messages durably, with their leases and deduplication claims. A delete wins over an append of the same
-    address, whatever their order."""
+    address, whatever their order.
+
+    The calls that end in `_all` serve several queues, which succeed or fail together. That needs a local store, which
+    serves one node. Any other takes exactly one part, and raises ValueError for more."""
 
     async def append(self, queue: Queue, messages: Sequence[Message]) -> None:
         """Stores the messages, and confirms their claims in the same commit. They are durable when it returns."""
@@ -126,6 +129,17 @@ class MessageStore(Protocol):
     async def delete(self, queue: Queue, addresses: Sequence[int]) -> None:
         """Deletes the messages, and returns once that is durable. Unknown addresses are ignored."""
 
+    async def append_all(self, parts: Sequence[tuple[Queue, Sequence[Message]]]) -> None:
+        """Stores messages of several queues in one commit, as `append` does. The queues are all standard or all
+        FIFO."""
+
+    async def claim_all(self, parts: Sequence[tuple[Queue, Sequence[Wanted]]], window_ms: int) -> list[list[Claim]]:
+        """Claims deduplication ids in several queues, as `claim` does in one. It holds no id while it waits for
+        another, so parts may repeat a queue and its ids."""
+
+    async def delete_all(self, parts: Sequence[tuple[Queue, Sequence[int]]]) -> None:
+        """Deletes messages of several queues in one commit, as `delete` does."""
+
     async def move(self, source: Queue, target: Queue, moves: Sequence[Move]) -> list[Message]:
         """Moves messages to another queue. Writes to the target first, then deletes from the source; both in one commit
         where the store can. Where the store can tell, a message whose old address is gone already is not moved, so that
@@ -145,7 +159,7 @@ class MessageStore(Protocol):
 
     def scan(
         self, queue: Queue, start: int = 0, end: int = ids.END, *, has_leases: bool = True
-    ) -> AsyncIterator[list[Stored]]:
+    ) -> AsyncGenerator[list[Stored]]:
         """Yields the messages with start ≤ address < end, in pages and in address order. It reads only a bounded number
         ahead, so the caller may stop at any page. Unless `has_leases`, leases may be left out. With a `start` of 0, a
         store may pass over expired messages, and those that were replicated late."""
@@ -373,22 +387,6 @@ class Store(MessageStore, Catalog, TopicCatalog, Protocol):
 
     async def highest_address(self) -> int:
         """Returns an address that no stored message exceeds, and that new ones must exceed; 0 if there is none."""
-
-
-class LocalStore(Store, Protocol):
-    """A local store serves one node, so one commit can hold the writes of many queues. They succeed or fail
-    together."""
-
-    async def append_all(self, parts: Sequence[tuple[Queue, Sequence[Message]]]) -> None:
-        """Stores messages of several queues in one commit, as `append` does. The queues are all standard or all
-        FIFO."""
-
-    async def claim_all(self, parts: Sequence[tuple[Queue, Sequence[Wanted]]], window_ms: int) -> list[list[Claim]]:
-        """Claims deduplication ids in several queues, as `claim` does in one. It holds no id while it waits for
-        another, so parts may repeat a queue and its ids."""
-
-    async def delete_all(self, parts: Sequence[tuple[Queue, Sequence[int]]]) -> None:
-        """Deletes messages of several queues in one commit, as `delete` does."""
 
 
 class StoreHost(msgspec.Struct, frozen=True, kw_only=True):

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import os
 from collections import OrderedDict
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from itertools import islice
 
 from sortedcontainers import SortedDict
@@ -177,7 +177,7 @@ class MemoryStore:
 
     async def scan(
         self, queue: Queue, start: int = 0, end: int = ids.END, *, has_leases: bool = True
-    ) -> AsyncIterator[list[Stored]]:
+    ) -> AsyncGenerator[list[Stored]]:
         self._check_open()
         end = min(end, self._highest + 1)  # Or steady sends would keep the scan from ending.
         while page := self._read_range(queue, start, end, SCAN_PAGE):

@@ -116,7 +116,7 @@ class FaultRecorder(Mechanism):
 
     def has_seen(self, queue: Queue) -> bool:
         """Returns whether this node knows that the queue has had a shard lately."""
-        return self.cluster.is_standalone or shard_of(queue) in self._cached or self.activity.was_active(queue)
+        return shard_of(queue) in self._cached or self.activity.was_active(queue)
 
     def note_uncached(self, queue: Queue, began_ms: int, sent_ms: int, is_lost: bool) -> None:
         """Notes that since `began_ms` messages have been read from the store for want of a cache, one of them sent at

@@ -15,7 +15,6 @@ import asyncio
 from collections.abc import Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
-from typing import cast
 
 from cqs.audit.intent import Intent, IntentLog
 from cqs.coherence.evidence.settling import Settler
@@ -26,7 +25,7 @@ from cqs.message import Message
 from cqs.queue import Queue
 from cqs.receipt import Receipt
 from cqs.store.damage import Damaged
-from cqs.store.interface import LocalStore, Move, TargetGone
+from cqs.store.interface import Move, TargetGone
 
 SLOW_MS = 5_000
 _DATED = frozenset((Write.DELETE, Write.EXPIRE, Write.PURGE))
@@ -70,13 +69,13 @@ class Intents(Mechanism):
         return opened
 
     async def delete(self, write: Write, parts: Sequence[tuple[Queue, Sequence[int]]]) -> Sequence[Intent]:
-        """Deletes messages from the store in one call; several parts need a `LocalStore`. If the outcome is unknown,
+        """Deletes messages from the store in one call; several parts need a local store. If the outcome is unknown,
         also because a stopping server cancelled the call, that is reported to the listener. Idempotent. Raises
         StoreUnavailable, OutcomeUnknown. Returns the open intents, which the caller ends once it has reported the
         event."""
         opened, store = self.begin(write, parts), self.store
         try:
-            await (store.delete(*parts[0]) if len(parts) == 1 else cast(LocalStore, store).delete_all(parts))
+            await (store.delete(*parts[0]) if len(parts) == 1 else store.delete_all(parts))
         except BaseException as error:
             self.fail(opened, error)
             if isinstance(error, OutcomeUnknown | asyncio.CancelledError):

@@ -118,13 +118,12 @@ class Filler(Mechanism):
             await self.clock.sleep(LOAD_POLL_S)
 
     async def reload(self, queue: Queue) -> None:
-        """Brings back stored messages that a shard lacks: a standalone node refills it, and in a cluster the sweep's
-        next pass looks at it. Raises CacheUnavailable, StoreUnavailable."""
+        """Brings back stored messages that a shard lacks, by refilling it. Only for a standalone node. Raises
+        CacheUnavailable, StoreUnavailable."""
         await self.activity.mark(queue)
-        if self.cluster.is_standalone:
-            await self.idle.activate(queue)
-            await self.cache.drop(shard_of(queue), keeps_pops=True)
-            await self.fill(queue)
+        await self.idle.activate(queue)
+        await self.cache.drop(shard_of(queue), keeps_pops=True)
+        await self.fill(queue)
 
     async def fill_for_peek(self, queue: Queue) -> None:
         """Fills the shard, unless that would take its home from a data centre with live nodes, whose senders and

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Awaitable, Sequence
 from contextlib import nullcontext
 from dataclasses import dataclass
-from typing import cast
 
 import msgspec
 
@@ -17,7 +16,6 @@ from cqs.audit.intent import Intent
 from cqs.coherence.datacenters.cross_dc import CrossDatacenter
 from cqs.coherence.entries import Entries
 from cqs.coherence.paths.write_path import STORED, WritePath
-from cqs.coherence.retention.expiry import SKEW_MS_MAX
 from cqs.coherence.retries.originals import Originals
 from cqs.coherence.shared import Mechanism
 from cqs.coherence.state.dirty_marks import DirtyMarks
@@ -28,7 +26,7 @@ from cqs.message import Message
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
 from cqs.store.dedup import SEQUENCE_MS_SHIFT
-from cqs.store.interface import Claim, LocalStore, Wanted
+from cqs.store.interface import Claim, Wanted
 
 
 @dataclass(eq=False)
@@ -69,7 +67,7 @@ class FifoPath(Mechanism):
         Only the first sends of an outage wait. Messages that two senders send concurrently have no order.
         """
         for queue, _, _ in parts:
-            if self.cluster.router is not None or not self.cluster.is_standalone:
+            if self.cluster.router is not None or self.cluster.homes is not None:
                 self._check_fifo_cache(queue)
                 await self.cross_dc.check_fifo_sender(queue)
             if not self.write_path.is_active(queue):
@@ -78,7 +76,7 @@ class FifoPath(Mechanism):
         if len(parts) == 1:
             claims = [await self.store.claim(*wanted[0], window_ms)]
         else:
-            claims = await cast(LocalStore, self.store).claim_all(wanted, window_ms)
+            claims = await self.store.claim_all(wanted, window_ms)
         appends, repeats = [], []
         for (queue, messages, _), own in zip(parts, claims, strict=True):
             fresh = [
@@ -99,7 +97,7 @@ class FifoPath(Mechanism):
             with after_a_write(STORED) if appends else nullcontext():
                 await self.originals.complete(queue, duplicates)
             self.listener.deduplicated(queue, duplicates)
-        if not self.cluster.is_standalone:
+        if self.marks.own or self.dirty:
             for (queue, _), own in zip(wanted, claims, strict=True):
                 await self._wait_for_dirty_mark(queue, own)
         return [claim for own in claims for claim in own]
@@ -115,7 +113,7 @@ class FifoPath(Mechanism):
     def _date_by_sequence(self, messages: Sequence[Message], delay_ms: int) -> list[Message]:
         """Moves the sent times of delayed messages up to the time in their last sequence number. Delays must end in the
         order of the messages, whichever node's clock is behind. A sequence number holds a time that never goes back."""
-        latest_ms = self.clock.now_ms() + (0 if self.cluster.is_standalone else SKEW_MS_MAX)
+        latest_ms = self.clock.now_ms() + self.cluster.skew_ms
         claimed_ms = min(messages[-1].sequence >> SEQUENCE_MS_SHIFT, latest_ms)
         sent_ms = max(messages[-1].sent_ms, claimed_ms)
         return [msgspec.structs.replace(one, sent_ms=sent_ms, visible_ms=sent_ms + delay_ms) for one in messages]
@@ -129,7 +127,7 @@ class FifoPath(Mechanism):
             raise ServiceUnavailable(
                 f"The Redis server of {queue.name} is full. Send again once messages have been deleted."
             )
-        if not cluster.is_standalone and cluster.membership.is_partitioned_from(server):
+        if cluster.membership.is_partitioned_from(server):
             raise ServiceUnavailable(
                 f"This node can't reach the cache of {queue.name}. Send again, if possible through another node."
             )

@@ -18,7 +18,6 @@ import asyncio
 from collections.abc import Awaitable, Sequence
 from dataclasses import dataclass
 from operator import attrgetter
-from typing import cast
 
 from cqs.audit.intent import Intent
 from cqs.cache.interface import Entry
@@ -40,7 +39,6 @@ from cqs.features import RECENT_SENDS
 from cqs.message import Message
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
-from cqs.store.interface import LocalStore
 from cqs.util.coalescer import Coalescer
 
 STORED = (
@@ -84,7 +82,7 @@ class WritePath(Mechanism):
         return shard_of(queue) in self.idle.written
 
     async def append_all(self, parts: Sequence[tuple[Queue, Sequence[Message]]]) -> None:
-        """Adds messages to standard queues in one commit; durable when it returns. Several parts need a `LocalStore`.
+        """Adds messages to standard queues in one commit; durable when it returns. Several parts need a local store.
         Raises ServiceUnavailable or QueueDoesNotExist if another node purged or deleted a queue meanwhile."""
         for queue, _ in parts:
             if not self.is_active(queue):
@@ -128,7 +126,7 @@ class WritePath(Mechanism):
         repaired from the store later."""
         opened = self.intents.begin_append(parts)
         try:
-            await (self.store.append(*parts[0]) if len(parts) == 1 else cast(LocalStore, self.store).append_all(parts))
+            await (self.store.append(*parts[0]) if len(parts) == 1 else self.store.append_all(parts))
         except BaseException as error:
             self.intents.fail(opened, error)
             if isinstance(error, OutcomeUnknown | asyncio.CancelledError):
@@ -204,7 +202,7 @@ class WritePath(Mechanism):
 
     async def delete_all(self, parts: Sequence[tuple[Queue, Sequence[int]]]) -> list[Queue | CqsError]:
         """Deletes messages in one commit; when it returns, no node delivers them any more. Several parts need a
-        `LocalStore`. Idempotent. A crash between store and cache causes at most one redelivery.
+        local store. Idempotent. A crash between store and cache causes at most one redelivery.
 
         Returns each queue as it is now, or what failed for it alone after the commit, such as QueueDoesNotExist. If
         another node purged it, the messages of its new generation have not been touched, and the caller must repeat the

@@ -91,10 +91,7 @@ class Activity(Mechanism):
             if not (self._is_shared and self._is_renewal_due(storage_id)):
                 return
             period += 1
-        if self.cluster.is_standalone:
-            self._own[storage_id] = period
-        else:
-            await self._writes.call(storage_id, [period], lambda periods: self._write(storage_id, max(periods)))
+        await self._writes.call(storage_id, [period], lambda periods: self._write(storage_id, max(periods)))
         self._marked.add(storage_id)
         self._active.add(storage_id)
 
@@ -121,10 +118,9 @@ class Activity(Mechanism):
         self._active.add(queue.storage_id)
 
     def record(self, queue: Queue, snapshot: ShardSummary) -> None:
-        """Takes note of a count of a shard that is not lost. A standalone node does not mark every send, so there a
-        queue is active as long as it has a shard (`cqs.coherence.state.idle`)."""
+        """Takes note of a count of a shard that is not lost."""
         counts = snapshot.counts
-        if counts.ready or counts.in_flight or counts.delayed or (self.cluster.is_standalone and snapshot.state.epoch):
+        if counts.ready or counts.in_flight or counts.delayed:
             self._active.add(queue.storage_id)
         elif queue.storage_id not in self._marked and snapshot.state.residency is not Residency.INITIALIZING:
             self._active.discard(queue.storage_id)
@@ -161,3 +157,22 @@ class Activity(Mechanism):
 
     def _to_queues(self, storage_ids: Iterable[int]) -> list[Queue]:
         return [queue for queue in map(self.registry.of_storage, sorted(storage_ids)) if queue is not None]
+
+
+class StandaloneActivity(Activity):
+    """Tracks the queues of a node without peers, which stores no marks and does not mark every send. A queue is active
+    as long as it has a shard, and gets one before its first message (`cqs.coherence.state.idle`)."""
+
+    def was_active(self, queue: Queue) -> bool:
+        return True
+
+    async def mark(self, queue: Queue) -> None:
+        self._own[storage_id := queue.storage_id] = self.clock.now_ms() // PERIOD_MS
+        self._marked.add(storage_id)
+        self._active.add(storage_id)
+
+    def record(self, queue: Queue, snapshot: ShardSummary) -> None:
+        if snapshot.state.epoch:
+            self.add(queue)
+        else:
+            super().record(queue, snapshot)

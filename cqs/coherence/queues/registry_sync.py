@@ -57,6 +57,8 @@ CHANGING, CHANGED, GONE = "queue changing", "queue", "queue gone"
 """Kinds of announcements; nodes of other versions read them."""
 SYNC_MS = 2 * HEARTBEAT_MS
 EXPECTED_S = 30.0
+RECENT_MS = 60_000
+"""How long a deletion makes a create of its name wait. That allows for slow writes and for clocks that differ."""
 READS = 16
 """How many queues are read from the store at a time."""
 LOOKUPS_A_SECOND, LOOKUPS_BURST = 100, 200
@@ -106,15 +108,14 @@ class RegistrySync(Mechanism):
             await self._look_up(key)
 
     async def _look_up(self, key: QueueName) -> Queue | None:
-        if self.cluster.is_standalone or self._lookups.take("node", self.clock.now_ms()):
+        if self._lookups.take("node", self.clock.now_ms()):
             return None
         return await self._refresh(key)
 
     async def read_current(self, key: QueueName) -> Queue | None:
         """Returns the queue of that name as it is now, even if another node changed, purged or deleted it a moment
         ago. Concurrent calls share a read."""
-        if not self.cluster.is_standalone:
-            await self._reads.call(key, (), lambda _: self._refresh(key))
+        await self._reads.call(key, (), lambda _: self._refresh(key))
         return self.registry.get(key)
 
     async def reread(self, queue: Queue) -> Queue:
@@ -174,11 +175,10 @@ class RegistrySync(Mechanism):
         await self.cluster.announcements.publish(build_announcement(queue, kind, version))
 
     async def _announce_now(self, announcement: Announcement) -> None:
-        if not self.cluster.is_standalone:
-            try:
-                await self.cluster.coordination.announce(announcement)
-            except OutcomeUnknown as error:
-                raise StoreUnavailable("The store did not confirm the notice to the other nodes. Try again.") from error
+        try:
+            await self.cluster.coordination.announce(announcement)
+        except OutcomeUnknown as error:
+            raise StoreUnavailable("The store did not confirm the notice to the other nodes. Try again.") from error
 
     async def retire_earlier(self, queue: Queue, *, is_gone: bool = False) -> None:
         """Returns when no node acknowledges a send to what had the queue's name before it, or with `is_gone` to the
@@ -187,11 +187,19 @@ class RegistrySync(Mechanism):
         if await self.has_peers():
             await self.wait_until_synced()
 
+    async def retire_deleted(self, queue: Queue, retired_ms: int = 0) -> int:
+        """Waits until no node sends to a deleted queue of this name, and returns the time of the last deletion. It does
+        not wait again for the deletion at `retired_ms`."""
+        dropped_ms = await self.store.dropped_ms(queue.key)
+        if dropped_ms != retired_ms and self.clock.now_ms() - dropped_ms < RECENT_MS:
+            await self.retire_earlier(queue)
+        return dropped_ms
+
     async def has_peers(self) -> bool:
         """Returns whether another node may hold a lease. Heartbeats of another data centre may not have arrived."""
         cluster = self.cluster
-        if cluster.is_standalone or cluster.homes is not None:
-            return not cluster.is_standalone
+        if cluster.homes is not None:
+            return True
         try:
             return any(
                 one.incarnation != cluster.membership.me.incarnation for one in await cluster.coordination.nodes()
@@ -201,8 +209,7 @@ class RegistrySync(Mechanism):
 
     async def wait_until_synced(self) -> None:
         """Returns when every node has applied the announcements that the store has now, or has lost its lease."""
-        if not self.cluster.is_standalone:
-            await self.clock.sleep(SYNC_MS / 1_000)
+        await self.clock.sleep(SYNC_MS / 1_000)
 
     async def check_not_purged(self, queue: Queue) -> None:
         """Checks after a send that it did not go to a purged generation. Raises ServiceUnavailable if it did, and
@@ -343,6 +350,32 @@ class RegistrySync(Mechanism):
             with contextlib.suppress(CacheUnavailable):
                 await self.cache.drop(shard)
                 self.on_dropped(shard)
+
+    async def drop_unknown(self, shard: Shard) -> None:
+        """Drops a shard that no queue in the registry has, if it is certainly left over. Here it is not: another node
+        may just have created its queue. Raises CacheUnavailable."""
+
+
+class StandaloneRegistrySync(RegistrySync):
+    """Serves a node without peers, whose registry is always current, so it reads nothing and waits for nobody."""
+
+    async def _look_up(self, key: QueueName) -> Queue | None:
+        return None
+
+    async def read_current(self, key: QueueName) -> Queue | None:
+        return self.registry.get(key)
+
+    def is_stale(self, key: QueueName) -> bool:
+        return False
+
+    async def retire_deleted(self, queue: Queue, retired_ms: int = 0) -> int:
+        return 0
+
+    async def wait_until_synced(self) -> None:
+        pass
+
+    async def drop_unknown(self, shard: Shard) -> None:
+        await self.cache.drop(shard)
 
 
 def build_announcement(queue: Queue, kind: str = CHANGED, version: int = _ANY_VERSION) -> Announcement:

@@ -19,12 +19,11 @@ from __future__ import annotations
 import asyncio
 import math
 import sys
-from collections.abc import AsyncGenerator, Callable, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass, field
 from itertools import islice
 from operator import attrgetter
-from typing import cast
 
 from cachetools import LRUCache, TTLCache
 
@@ -176,7 +175,7 @@ class Pages(Mechanism):
         shard's share of the memory, or the pages of many backlogs would evict each other."""
         found, skipped_max = list[Stored](), page.skipped + SKIPPED_MAX
         share = max(lacking, KEPT_MAX // (2 * len(self._by_shard) or 1))
-        async with aclosing(cast("AsyncGenerator[list[Stored]]", self.store.scan(queue, page.next))) as scan:
+        async with aclosing(self.store.scan(queue, page.next)) as scan:
             async for stored in scan:
                 free = list(filter(self._build_filter(queue), stored))
                 found += free

@@ -13,7 +13,7 @@ from cqs.coherence.loading.cache_updates import CacheUpdates
 from cqs.coherence.queues.registry_sync import RegistrySync
 from cqs.coherence.recovery.lost_leases import LostLeases
 from cqs.coherence.shared import Mechanism
-from cqs.coherence.state.dirty_marks import LINGER_S, DirtyMarks
+from cqs.coherence.state.dirty_marks import DirtyMarks
 from cqs.coherence.state.fallback_leases import FallbackLeases
 from cqs.coherence.state.releases import Releases
 from cqs.errors import CacheUnavailable, CqsError, ServiceUnavailable
@@ -45,9 +45,7 @@ class SuspectCache(Mechanism):
         """
         shard, now_ms = shard_of(queue), self.clock.now_ms()
         leases = self.fallback_leases.get_active(shard, now_ms)
-        is_slow = not (self.cluster.is_standalone or shard.is_fifo) and self.clock.monotonic_s() - began_s >= LINGER_S
-        is_suspect = self.marks.is_suspect(shard) or is_slow
-        may_be_purged = not self.cluster.is_standalone and self.registry_sync.is_stale(queue.key)
+        is_suspect, may_be_purged = self.marks.is_suspect(shard, began_s), self.registry_sync.is_stale(queue.key)
         if not (leases or is_suspect or may_be_purged):
             return taken
         try:

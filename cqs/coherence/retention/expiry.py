@@ -27,7 +27,7 @@ import structlog
 
 from cqs import ids
 from cqs.audit.intent import Intent
-from cqs.cluster.membership import AHEAD_MS_MAX
+from cqs.cluster.membership import SKEW_MS_MAX
 from cqs.coherence.entries import Entries
 from cqs.coherence.evidence.intents import Intents
 from cqs.coherence.evidence.missing import MissingMessages
@@ -49,8 +49,6 @@ from cqs.util.loops import Loop
 DELETED_AT_ONCE = 500
 PENDING_MAX = 100_000
 RETRY_MS = 10_000
-SKEW_MS_MAX = 2 * AHEAD_MS_MAX
-"""The most that two acceptable clocks may differ by."""
 CHECK_S = 1.0
 MOVE_LEASE_MS = 30_000
 REASON = "the retention period ended"
@@ -101,13 +99,7 @@ class Expiry(Mechanism):
 
     async def read_earlier_clock_ms(self) -> int:
         """Returns the earlier of this node's clock and the store's. Raises StoreUnavailable."""
-        return self.clock.now_ms() if self.cluster.is_standalone else min(await self._read_clocks_ms())
-
-    async def _read_clocks_ms(self) -> tuple[int, int]:
-        if self.cluster.is_standalone:
-            state = self.guard.read()
-            return state.now_ms, state.now_ms - state.ahead_ms
-        return self.clock.now_ms(), await self.cluster.coordination.now_ms()
+        return min(self.clock.now_ms(), await self.cluster.coordination.now_ms())
 
     def schedule(self, queue: Queue, addresses: Sequence[int]) -> None:
         """Starts removing messages that the cache dropped, or a fill or sweep found expired."""
@@ -223,14 +215,15 @@ class Expiry(Mechanism):
     async def _filter_expired(self, queue: Queue, addresses: Sequence[int]) -> list[int]:
         """Returns the addresses of the messages that may be removed for their age. The address shows a message's age,
         but a moved message may be older, so messages with recent addresses are read."""
-        clocks_ms, kept_ms = await self._read_clocks_ms(), queue.settings.retention_ms - SKEW_MS_MAX
+        (now_ms, ahead_ms, _), kept_ms = self.guard.read(), queue.settings.retention_ms - SKEW_MS_MAX
+        clocks_ms = now_ms, now_ms - ahead_ms if ahead_ms else await self.cluster.coordination.now_ms()
         oldest_ms, recent_ms = min(clocks_ms) - kept_ms, max(clocks_ms) - kept_ms
         expired = [address for address in addresses if ids.ms_of(address) <= oldest_ms]
         recent = [address for address in addresses if ids.ms_of(address) > oldest_ms]
         if recent:
             stored = await self.store.describe(queue, recent)
             expired += [message.address for message in stored if message.sent_ms <= oldest_ms]
-            if self.cluster.is_standalone:
+            if ahead_ms:
                 expired += self._hold(queue, [one for one in stored if oldest_ms < one.sent_ms <= recent_ms])
             early = [message.address for message in stored if message.sent_ms > recent_ms]
             if early:

@@ -35,8 +35,6 @@ class Originals(Mechanism):
         too, or another data centre could deliver later messages without it. Idempotent; a concurrent delete wins.
         Raises ServiceUnavailable or QueueDoesNotExist if the queue was purged or deleted meanwhile, which may be why
         the original send was refused."""
-        if self.cluster.is_standalone:
-            return
         await self.registry_sync.check_not_purged(queue)
         epoch = self.epochs.observe(shard_of(queue))
         messages = await self.store.read(queue, addresses)
@@ -61,3 +59,8 @@ class Originals(Mechanism):
             return bool(await self.cache.filter_removed(shard_of(queue), addresses))
         except CacheUnavailable:
             return True
+
+
+class StandaloneOriginals(Originals):
+    async def complete(self, queue: Queue, addresses: Sequence[int]) -> None:
+        """Does nothing: if a node without peers dies between append and put, its start refills the cache."""

@@ -53,6 +53,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
@@ -128,17 +129,17 @@ class DirtyMarks(Mechanism):
         if shard in self.own:
             self._used_s[shard] = self.clock.monotonic_s()
 
-    def is_suspect(self, shard: Shard) -> bool:
-        """Returns whether messages taken from the shard's cache must be checked against the store: it is marked, or may
-        be."""
-        if self.cluster.is_standalone:
-            return False
+    def is_suspect(self, shard: Shard, taken_s: float = math.inf) -> bool:
+        """Returns whether messages taken from the shard's cache must be checked against the store: it is marked, may
+        be, or may have been when their take began at `taken_s`."""
         now_s = self._needed_s = self.clock.monotonic_s()
+        if now_s - taken_s >= LINGER_S and not shard.is_fifo:
+            return True
         return shard in self or now_s - self._read_s >= FRESH_S or now_s - self.heartbeat_s >= LEASE_S
 
     def is_outdated(self) -> bool:
         """Returns whether the marks are too old to trust any cache."""
-        return not self.cluster.is_standalone and self.clock.monotonic_s() - self._read_s >= FRESH_S
+        return self.clock.monotonic_s() - self._read_s >= FRESH_S
 
     async def catch_up(self) -> None:
         """Waits for a newer read of the marks, for FRESH_S at most. All receives share it. If each checked its messages
@@ -150,8 +151,6 @@ class DirtyMarks(Mechanism):
         """Makes these addresses dirty, and marks them. Never raises: the client's success stands, and a mark that can't
         be written now is written later."""
         self.dirty.add(shard, addresses, is_deleted=is_deleted)
-        if self.cluster.is_standalone:
-            return
         try:
             await self._cover(shard, addresses)
         except CqsError as error:
@@ -160,8 +159,6 @@ class DirtyMarks(Mechanism):
     async def try_publish(self, shard: Shard) -> bool:
         """Marks the shard if need be. Returns whether every node checks its cache against the store by now, so that
         this node may serve it from the store."""
-        if self.cluster.is_standalone:
-            return True
         await self._read_if_older(LEASE_S)
         if shard not in self.own:
             await self._cover(shard, (0, 0))
@@ -325,6 +322,22 @@ class DirtyMarks(Mechanism):
                     continue
                 _log.warning("shard_of_a_dead_node_dropped_to_be_filled", queue=queue.name, life=mark.node)
             await self.cluster.coordination.repaired(mark)
+
+
+class StandaloneMarks(DirtyMarks):
+    """Serves a node without peers, which has nobody to warn. It writes no marks, and no cache is suspect."""
+
+    def is_suspect(self, shard: Shard, taken_s: float = math.inf) -> bool:
+        return False
+
+    def is_outdated(self) -> bool:
+        return False
+
+    async def try_publish(self, shard: Shard) -> bool:
+        return True
+
+    async def _cover(self, shard: Shard, addresses: Iterable[int]) -> None:
+        pass
 
 
 def _to_key(mark: DirtyMark) -> tuple[int, int, int]:

@@ -35,7 +35,7 @@ class Windows(Mechanism):
 
     def choose_size(self, queue: Queue, has_groups: bool) -> int:
         """Returns the window size to pass to a put, or 0 while windows can't be used."""
-        if not (self.cluster.is_standalone or self.is_on):
+        if not self.is_on:
             self._settled_s = self.clock.monotonic_s() + SETTLE_S
         if self._settled_s and self.clock.monotonic_s() < self._settled_s:
             return 0
@@ -57,6 +57,12 @@ class Windows(Mechanism):
 
     def _get_size(self, queue: Queue, has_groups: bool) -> int:
         return UNLIMITED if queue.pool is not None or (has_groups and not queue.settings.is_fifo) else self.size
+
+
+class StandaloneWindows(Windows):
+    """Decides the same for a node without peers, where no older node keeps windows from being used."""
+
+    choose_size = Windows._get_size
 
 
 def is_blocked(queue: Queue, window: Window) -> bool:

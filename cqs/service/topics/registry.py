@@ -97,10 +97,9 @@ class TopicRegistry:
     """Reads and changes topics in the store, and caches those that were used recently. Methods raise what the store
     raises. Belongs to one event loop."""
 
-    def __init__(self, store: TopicCatalog, rng: random.Random, *, is_standalone: bool) -> None:
+    def __init__(self, store: TopicCatalog, rng: random.Random) -> None:
         self._store = store
         self._rng = rng
-        self._is_standalone = is_standalone
         self._cached: LRUCache[TopicName, CompiledTopic] = LRUCache(CACHED_MAX)
         self.locks = KeyedLocks()
         """The locks of work on topics. A topic's name is locked while it is read or changed, and a FIFO topic's uid and
@@ -153,4 +152,11 @@ class TopicRegistry:
         return loaded
 
     async def _is_current(self, topic: Topic) -> bool:
-        return self._is_standalone or topic.version == await self._store.read_topic_version(topic.key)
+        return topic.version == await self._store.read_topic_version(topic.key)
+
+
+class StandaloneTopicRegistry(TopicRegistry):
+    """Serves a node without peers, whose cached topics nobody else changes."""
+
+    async def _is_current(self, topic: Topic) -> bool:
+        return True

@@ -26,7 +26,7 @@ counted if Redis is lost as well, and is refilled more than a few minutes after 
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from functools import partial
 from typing import NamedTuple
 
@@ -168,7 +168,7 @@ class Leases:
                 lane.append(Write(cql.PRUNE_RECEIVES, (*key, one.receive_number)))
         await together([self._write((storage_id, row), lane) for row, lane in rows.items()])
 
-    async def join(self, queue: Queue, pages: AsyncIterator[list[Stored]]) -> AsyncIterator[list[Stored]]:
+    async def join(self, queue: Queue, pages: AsyncIterator[list[Stored]]) -> AsyncGenerator[list[Stored]]:
         """Adds the newest leases to pages in address order. The rows that it reads are in proportion to the messages,
         however many leases of deleted messages lie between them."""
         minutes: list[_LeaseCursor] | None = None

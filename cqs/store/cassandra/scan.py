@@ -18,7 +18,7 @@ from __future__ import annotations
 import asyncio
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -88,7 +88,7 @@ class Scanner:
     def __post_init__(self) -> None:
         self._reads = asyncio.Semaphore(SCAN_AT_ONCE)
 
-    async def scan(self, queue: Queue, start: int, end: int) -> AsyncIterator[list[Stored]]:
+    async def scan(self, queue: Queue, start: int, end: int) -> AsyncGenerator[list[Stored]]:
         """Yields the messages of all rows in address order, in pages of at most SCAN_PAGE messages, none of them
         empty."""
         if not start:

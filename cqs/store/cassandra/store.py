@@ -8,7 +8,7 @@ the target, checks that the target was not purged meanwhile, and then deletes. A
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import suppress
 
 from cqs import ids
@@ -182,6 +182,18 @@ class CassandraStore:
         await self.messages.delete(queue.storage_id, addresses)
         self.marks.count_deleted(queue, addresses)
 
+    async def append_all(self, parts: Sequence[tuple[Queue, Sequence[Message]]]) -> None:
+        (part,) = parts
+        await self.append(*part)
+
+    async def claim_all(self, parts: Sequence[tuple[Queue, Sequence[Wanted]]], window_ms: int) -> list[list[Claim]]:
+        (part,) = parts
+        return [await self.claim(*part, window_ms)]
+
+    async def delete_all(self, parts: Sequence[tuple[Queue, Sequence[int]]]) -> None:
+        (part,) = parts
+        await self.delete(*part)
+
     async def move(self, source: Queue, target: Queue, moves: Sequence[Move]) -> list[Message]:
         self._check_open()
         there = await self.messages.existing(source.storage_id, [move.old_address for move in moves])
@@ -209,7 +221,7 @@ class CassandraStore:
 
     def scan(
         self, queue: Queue, start: int = 0, end: int = ids.END, *, has_leases: bool = True
-    ) -> AsyncIterator[list[Stored]]:
+    ) -> AsyncGenerator[list[Stored]]:
         self._check_open()
         pages = self.scanner.scan(queue, start, end)
         return self.lease_rows.join(queue, pages) if has_leases else pages

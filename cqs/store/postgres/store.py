@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from contextlib import suppress
 from typing import Any, cast
 
@@ -54,7 +54,7 @@ _log = structlog.get_logger("cqs.store")
 
 
 class PostgresStore(PostgresCatalog):
-    """Implements `LocalStore` in PostgreSQL, for the length of one term. Belongs to one event loop; can be opened
+    """Implements `Store` in PostgreSQL, for the length of one term. Belongs to one event loop; can be opened
     once."""
 
     rows = 1
@@ -369,7 +369,7 @@ class PostgresStore(PostgresCatalog):
 
     async def scan(
         self, queue: Queue, start: int = 0, end: int = ids.END, *, has_leases: bool = True
-    ) -> AsyncIterator[list[Stored]]:
+    ) -> AsyncGenerator[list[Stored]]:
         while start < end:
             found = await self._read_page(queue, start, PAGE, has_leases=has_leases)
             start = found[-1].address + 1 if len(found) == PAGE else end

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import sqlite3
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -41,7 +41,7 @@ _log = structlog.get_logger("cqs.store")
 
 
 class SqliteStore:
-    """Implements `LocalStore` with the SQLite file of a data directory. Belongs to one event loop; can be opened
+    """Implements `Store` with the SQLite file of a data directory. Belongs to one event loop; can be opened
     once."""
 
     rows = 1
@@ -234,7 +234,7 @@ class SqliteStore:
 
     async def scan(
         self, queue: Queue, start: int = 0, end: int = ids.END, *, has_leases: bool = True
-    ) -> AsyncIterator[list[Stored]]:
+    ) -> AsyncGenerator[list[Stored]]:
         while start < end:
             found = await self.executors.read(partial(scans.read_page, queue.storage_id, start, scans.PAGE, has_leases))
             start = found[-1].address + 1 if len(found) == scans.PAGE else end

@@ -240,7 +240,7 @@ class ClaimContract:
 
 
 class LocalClaimContract(ClaimContract):
-    """Also the claims and appends of several queues at once, which a `LocalStore` has."""
+    """Also the claims and appends of several queues at once, which a local store has."""
 
     async def test_one_append_keeps_the_messages_and_ids_of_several_queues(self, home, store, fifo, make) -> None:
         parts = [(queue, make.message(group="g")) for queue in (fifo, await store.create(make.fifo("other.fifo")))]

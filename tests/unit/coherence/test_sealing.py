@@ -16,7 +16,7 @@ from cqs.message import SEALED_BODY, Attribute, Message
 from cqs.queue import Queue
 from cqs.sharding.shard import shard_of
 from cqs.store.identity import MemoryIdentities
-from cqs.store.interface import Move, Store
+from cqs.store.interface import Move
 from cqs.store.memory import MemoryStore
 from cqs.testing.clock import ManualClock
 
@@ -44,7 +44,7 @@ async def test_a_repeated_write_has_the_same_bytes_and_another_place_has_others(
     sealing, stored = await begin(MemoryIdentities(), OLD), []
     for queue in (QUEUE, QUEUE, OTHER):
         raw = await open_raw()
-        await sealing.wrap_store(raw, Store).append(queue, [MESSAGE])
+        await sealing.wrap_store(raw).append(queue, [MESSAGE])
         stored += await raw.read(queue, [1])
 
     assert stored[0] == stored[1] != stored[2]
@@ -54,7 +54,7 @@ async def test_a_repeated_write_has_the_same_bytes_and_another_place_has_others(
 async def test_a_running_node_gives_up_a_key_that_another_master_key_has_wrapped(is_resealed_again):
     identities, raw = MemoryIdentities(), await open_raw()
     behind, ahead = await begin(identities, OLD, NEW), await begin(identities, NEW, OLD)
-    store, thief = ahead.wrap_store(raw, Store), KeyRing(identities, Cipher([OLD]))
+    store, thief = ahead.wrap_store(raw), KeyRing(identities, Cipher([OLD]))
     await store.append(QUEUE, [MESSAGE])
     await behind.keys.rewrap()
     await thief.load()
@@ -64,9 +64,9 @@ async def test_a_running_node_gives_up_a_key_that_another_master_key_has_wrapped
     await ahead.keys.refresh()
     await store.append(QUEUE, [later := replace(MESSAGE, address=2)])
 
-    assert await behind.wrap_store(raw, Store).read(QUEUE, [1, 2]) == [MESSAGE, later]
+    assert await behind.wrap_store(raw).read(QUEUE, [1, 2]) == [MESSAGE, later]
     with pytest.raises(UnknownDataKey):
-        await Sealing(thief, is_on=False).wrap_store(raw, Store).read(QUEUE, [2])
+        await Sealing(thief, is_on=False).wrap_store(raw).read(QUEUE, [2])
 
 
 async def test_a_sealing_key_whose_first_record_outlives_a_reseal_seals_no_more():
@@ -93,7 +93,7 @@ async def test_a_move_in_doubt_is_repeated_with_the_same_bytes_after_a_change_of
 
     monkeypatch.setattr(MemoryStore, "move", move)
     sealing = await begin(identities, NEW, OLD)
-    store = sealing.wrap_store(raw, Store)
+    store = sealing.wrap_store(raw)
     with pytest.raises(OutcomeUnknown):
         await store.move(QUEUE, OTHER, [Move(9, MESSAGE)])
     await KeyRing(identities, Cipher([OLD, NEW])).rewrap()
@@ -107,7 +107,7 @@ async def test_a_move_in_doubt_is_repeated_with_the_same_bytes_after_a_change_of
 
 async def test_a_changed_or_misplaced_message_is_damaged_and_stays():
     raw = await open_raw()
-    store = (await begin(MemoryIdentities(), OLD)).wrap_store(raw, Store)
+    store = (await begin(MemoryIdentities(), OLD)).wrap_store(raw)
     await store.append(QUEUE, [MESSAGE])
     (sealed,) = await raw.read(QUEUE, [1])
     cut = Attribute("", "", sealed.attributes[0].value[:-1])
@@ -123,8 +123,8 @@ async def test_a_changed_or_misplaced_message_is_damaged_and_stays():
 async def test_a_message_that_names_no_stored_key_is_damaged_and_stops_no_other(index):
     raw, spare = await open_raw(), await open_raw()
     sealing, other = await begin(MemoryIdentities(), OLD), replace(MESSAGE, address=2)
-    store = sealing.wrap_store(raw, Store)
-    await sealing.wrap_store(spare, Store).append(QUEUE, [MESSAGE])
+    store = sealing.wrap_store(raw)
+    await sealing.wrap_store(spare).append(QUEUE, [MESSAGE])
     (sealed,) = await spare.read(QUEUE, [1])
     changed = bytearray(sealed.attributes[0].value)
     changed[index] ^= 1
@@ -137,8 +137,8 @@ async def test_a_message_that_names_no_stored_key_is_damaged_and_stops_no_other(
 
 async def test_a_node_learns_a_new_key_and_without_its_master_key_fails_instead_of_finding_nothing():
     raw, identities = await open_raw(), MemoryIdentities()
-    knowing, lacking = [(await begin(identities, *keys)).wrap_store(raw, Store) for keys in ((OLD, NEW), (OLD,))]
-    await (await begin(identities, NEW, OLD)).wrap_store(raw, Store).append(QUEUE, [MESSAGE])
+    knowing, lacking = [(await begin(identities, *keys)).wrap_store(raw) for keys in ((OLD, NEW), (OLD,))]
+    await (await begin(identities, NEW, OLD)).wrap_store(raw).append(QUEUE, [MESSAGE])
 
     assert await knowing.read(QUEUE, [1]) == [MESSAGE]
     with pytest.raises(UnknownDataKey):
@@ -150,7 +150,7 @@ async def test_a_plain_copy_with_the_body_of_sealed_ones_is_read_as_it_is():
     raw, copy = await open_raw(), replace(MESSAGE, body=SEALED_BODY)
     await raw.append(QUEUE, [copy])
 
-    assert await (await begin(MemoryIdentities(), OLD)).wrap_store(raw, Store).read(QUEUE, [1]) == [copy]
+    assert await (await begin(MemoryIdentities(), OLD)).wrap_store(raw).read(QUEUE, [1]) == [copy]
 
 
 async def test_cached_contents_are_decrypted_or_left_to_the_store():

@@ -19,7 +19,6 @@ from cqs.service.datacenters.reconciliation import _Name
 from cqs.store.backend import MemoryBackend
 from cqs.store.global_store import GlobalStore
 from cqs.store.identity import MemoryIdentities
-from cqs.store.interface import Store
 from cqs.testing.clock import ManualClock
 
 MASTER = Cipher([b"k" * 32])
@@ -39,7 +38,7 @@ async def build_engine(monkeypatch, sealing, written_with, list_data_key_ids=Non
     for queue in (ORPHAN, TARGET):
         await engine.store.create(queue)
     await written_with.begin_encrypting(0)
-    writer = Sealing(written_with, is_on=True).wrap_store(backend.store, Store)
+    writer = Sealing(written_with, is_on=True).wrap_store(backend.store)
     await writer.append(ORPHAN, [Message(1, "secret", clock.now_ms())])
     return engine
 

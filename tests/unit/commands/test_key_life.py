@@ -22,7 +22,6 @@ from cqs.runtime.backends import build_backend
 from cqs.runtime.identities import load_identities
 from cqs.runtime.key_watch import KeyWatch
 from cqs.runtime.sealing import open_sealing
-from cqs.store.interface import Store
 from cqs.store.sqlite.probe import read_definitions
 from cqs.testing.clock import ManualClock
 from cqs.util.finding import Level
@@ -58,7 +57,7 @@ class Site:
         self.accounts = (await load_identities(loaded.config, self.backend, SystemClock())).accounts
         self.ring = self.accounts.key_ring
         sealing = await open_sealing(loaded.config, self.backend, self.accounts)
-        self.store, self.watch = sealing.wrap_store(self.backend.store, Store), KeyWatch(loaded, self.ring)
+        self.store, self.watch = sealing.wrap_store(self.backend.store), KeyWatch(loaded, self.ring)
         self.queue = self.queue or await self.store.create(self.make.queue())
 
     async def stop(self):

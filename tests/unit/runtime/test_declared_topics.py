@@ -88,7 +88,7 @@ async def test_nodes_that_start_together_make_each_subscription_once(engine, mon
     monkeypatch.setattr(engine.store, "replace_topic", write_late)
     nodes = [replace(engine) for _ in range(4)]
     for node in nodes:
-        object.__setattr__(node, "topics", TopicRegistry(engine.store, engine.rng, is_standalone=False))
+        object.__setattr__(node, "topics", TopicRegistry(engine.store, engine.rng))
 
     await asyncio.gather(*(declare(node, FULL) for node in nodes))
 

@@ -140,7 +140,7 @@ async def test_message_is_popped_once_whenever_its_shard_is_dropped(name, step, 
 async def test_pop_from_before_a_drop_leaves_the_message_to_the_pop_that_deleted_it(name, is_suspect, monkeypatch):
     town, a, b, queue = await two_nodes(name)
     await a.send(queue, "m")
-    monkeypatch.setattr(a.engine.coherence.suspect, "marks", SimpleNamespace(is_suspect=lambda _: is_suspect))
+    monkeypatch.setattr(a.engine.coherence.suspect, "marks", SimpleNamespace(is_suspect=lambda *_: is_suspect))
     earlier = await start_pop(a, queue, town.store, "filter_stored")
     await refill(town, b, queue)
     later = await start_pop(b, queue, town.cache, "remove")

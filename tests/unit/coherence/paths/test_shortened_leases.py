@@ -25,7 +25,7 @@ async def hold_one(name, monkeypatch, **settings):
     town, a, b, queue = await two_nodes(name, visibility_ms=HOUR_MS, **settings)
     await a.send(queue, "held", group="g" if queue.pool else None)
     (held,) = await a.receive(queue)
-    monkeypatch.setattr(b.engine.coherence.suspect, "marks", SimpleNamespace(is_suspect=lambda _: True))
+    monkeypatch.setattr(b.engine.coherence.suspect, "marks", SimpleNamespace(is_suspect=lambda *_: True))
     return town, a, b, queue, held
 
 
@@ -93,7 +93,7 @@ async def test_a_returned_message_comes_at_once_and_is_counted_once(name, step, 
 async def test_so_does_one_whose_extension_the_cache_has_missed(step, monkeypatch):
     town, a, b, queue, held = await hold_one("orders", monkeypatch)
     await town.cache.hide(shard_of(queue), held.received.ticket, 0)
-    monkeypatch.setattr(a.engine.coherence.marks, "is_suspect", lambda _: True)
+    monkeypatch.setattr(a.engine.coherence.marks, "is_suspect", lambda *_: True)
     answers = receive_before(step, town, b, queue, monkeypatch)
 
     await change(a.engine, queue, held.handle, 0)

@@ -9,7 +9,8 @@ import msgspec
 import pytest
 from structlog.testing import capture_logs
 
-from cqs.coherence.retention.expiry import DELETED_AT_ONCE, SKEW_MS_MAX
+from cqs.cluster.membership import SKEW_MS_MAX
+from cqs.coherence.retention.expiry import DELETED_AT_ONCE
 from cqs.coherence.retention.expiry_log import NAMED_MAX
 from cqs.errors import CqsError, OutcomeUnknown, StoreUnavailable
 from cqs.queue import Queue
