@@ -146,7 +146,7 @@ class Coherence:
         cross_dc = self.cross_dc = CrossDatacenter(shared, entries, epochs, windows, filler)
         updates = self.updates = CacheUpdates(shared, epochs, marks, filler, leases, idle, missing)
         retries, records = Retries(shared), None
-        if is_retry_dedup_on and not cluster.is_standalone:
+        if is_retry_dedup_on and not is_standalone:
             retries = records = ClusterRetries(shared, intents, sync, updates)
         elif is_retry_dedup_on and store.recent_sends:
             retries = LocalRetries(shared, store.recent_sends)

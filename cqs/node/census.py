@@ -1,5 +1,5 @@
 """Decides when each shard's stored messages are counted for the journal (`cqs.node.shard_census`), so that an audit can
-tell a lost message from a waiting one.
+tell a lost message from a waiting one. `cqs.node.oldest` shows a loss only once all older messages have left the queue.
 
 A round has limits of its own for each kind of shard, so neither a backlog nor many idle queues delay a small queue:
 

@@ -1,6 +1,9 @@
 """Records in the journal how old each queue's oldest message in the store is (`cqs.events.Line.oldest_ms`), so that an
 audit can tell a lost message from a waiting one. A time that is too late would be a false alarm.
 
+The census (`cqs.node.census`) serves that purpose too, but must read every address, and is off for a sampled journal.
+These records take one small read for a backlog of any size, and bound the journal that an audit of a window reads.
+
 Each read of a queue starts where the last one ended, so that it passes over deleted messages only once. But a message
 may be stored after a read has passed its address, the time-ordered id by which the store sorts it:
 

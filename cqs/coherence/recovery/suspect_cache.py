@@ -43,11 +43,12 @@ class SuspectCache(Mechanism):
         deletes m: the cache still has it ready           takes m ── the store has no m ──► removed, not delivered
         delivers n from the store, for 30 s               takes n ── n is leased ──► hidden until that lease ends
         """
-        shard, now_ms = shard_of(queue), self.clock.now_ms()
-        leases = self.fallback_leases.get_active(shard, now_ms)
+        shard = shard_of(queue)
+        leases = self.fallback_leases.get_active(shard, self.clock.now_ms()) if shard in self.fallback_leases else {}
         is_suspect, may_be_purged = self.marks.is_suspect(shard, began_s), self.registry_sync.is_stale(queue.key)
         if not (leases or is_suspect or may_be_purged):
             return taken
+        now_ms = self.clock.now_ms()
         try:
             if may_be_purged and not await self.registry_sync.is_current(queue):
                 return []

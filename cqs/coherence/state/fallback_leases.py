@@ -66,6 +66,10 @@ class FallbackLeases(Mechanism):
         self._writers: dict[Shard, int] = {}
         self._number = 0
 
+    def __contains__(self, shard: Shard) -> bool:
+        """Returns whether the shard has leases, expired or not."""
+        return shard in self._by_shard
+
     def next_number(self, now_ms: int, rng: random.Random, last: int = 0, lead_ms: int = 0) -> int:
         """Returns a receive number above those of earlier fills, and unlikely to equal another node's. It is above the
         message's `last` one whatever the clocks say, since the store keeps the lease with the highest. The numbers have
