@@ -240,11 +240,11 @@ async def _send_to_shard(
     engine: Engine, queue: Queue, inputs: Sequence[MessageInput], sender_id: str
 ) -> Sequence[Sent | SqsError]:
     """Stores checked messages in one shard. Concurrent sends of one sender are stored as one batch, unless one may have
-    to wait for an id or a key."""
+    to wait for an id or a key. Only attempts with one number are joined, since each may wait for those below it."""
     if queue.settings.is_fifo or queue.pool is not None:
         return await send_all(engine, [(queue, sender_id, inputs)])
-    is_repeat = (call := inputs[0].invocation) is not None and call.attempt > 1
-    key, size = ("send", queue.storage_id, queue.version, sender_id, is_repeat), 0
+    attempt = 1 if (call := inputs[0].invocation) is None else call.attempt
+    key, size = ("send", queue.storage_id, queue.version, sender_id, attempt), 0
     for given in inputs:
         size += message_rules.size_of(given) if given.attributes else len(given.body)
     sent, start = await engine.coalescer.call(

@@ -402,3 +402,21 @@ async def test_retry_is_answered_with_a_copy_that_was_read_ahead(site):
             await site.b.engine.coherence.read_path.read_ahead._run_round(shard)
     await attempt(site, 2)
     assert await count_delivered(site) == 1
+
+
+async def test_retries_that_one_node_reads_together_do_not_wait_for_themselves(site):
+    """A node that was held up finds all attempts at a call in its sockets."""
+    pauses = []
+
+    async def pause(seconds):
+        pauses.append(seconds)
+        for _ in range(50):
+            await asyncio.sleep(0)
+
+    async def race():
+        inputs = [MessageInput("m", invocation=Invocation(KEY, number)) for number in (2, 3)]
+        return await asyncio.gather(*(send(site.b.engine, site.queue, given, "sender", "1") for given in inputs))
+
+    second, third = await sleeping(site.b.engine, pause, race())
+    assert [one.message_id for one in await site.b.stored(site.queue)] == [second.message_id] == [third.message_id]
+    assert len(pauses) <= 1
