@@ -73,12 +73,12 @@ class ReplacedCopies(Mechanism):
         (summary,) = await self.cache.survey([shard])
         if summary is None or summary.state.residency is not Residency.READY or summary.window is not None:
             return []
-        async for page in self.store.scan(queue, ids.first_at(self._gone_ms - ENDED_MS)):
+        async for page in self.store.scan(queue, ids.first_at(self._gone_ms - ENDED_MS), end, has_leases=False):
             report_progress()
-            addresses = [one.address for one in page if one.address < end]
+            addresses = [one.address for one in page]
             cached = await self.cache.lookup(shard, addresses)
             missing += [address for address, entry in zip(addresses, cached, strict=True) if entry is None]
-            if len(missing) >= READ_MAX or len(addresses) < len(page):
+            if len(missing) >= READ_MAX:
                 break
         return missing[:READ_MAX]
 
