@@ -100,9 +100,11 @@ class WritePath(Mechanism):
         failure is recorded too, so that its retry is not answered from an earlier call with the same id."""
         try:
             opened = await self.append_to_store([(queue, messages)])
-        except CqsError as error:
-            stage = Stage.WITHDRAWN if isinstance(error, StoreUnavailable) else Stage.UNCERTAIN
-            await records.record(queue, messages, stage)
+        except StoreUnavailable:
+            await records.record(queue, messages, Stage.WITHDRAWN)
+            raise
+        except CqsError:
+            await records.record_in_doubt(queue, messages)
             raise
         stored = messages
         try:

@@ -97,6 +97,16 @@ class ClusterRetries(Retries):
         """Records copies that no put has recorded. Never raises."""
         await self._exchange(queue, [one for one in messages if one.invocation], stage)
 
+    async def record_in_doubt(self, queue: Queue, messages: Sequence[Message]) -> None:
+        """Records copies that may have been stored. A repeat is withdrawn if an earlier attempt has been stored
+        meanwhile: that one answers the next attempt, so nothing would replace this copy. Never raises."""
+        messages = [one for one in messages if one.invocation]
+        known = await self._exchange(queue, messages, Stage.UNCERTAIN)
+        if not self.cluster.membership.find_others_without(RECENT_SENDS):
+            pairs = zip(messages, known, strict=True)
+            needless = [one for one, copies in pairs if _may_discard(one) and self._choose_earlier(queue, one, copies)]
+            await self._exchange(queue, needless, Stage.WITHDRAWN, is_everywhere=True)
+
     async def decide(self, queue: Queue, messages: Sequence[Message]) -> dict[int, int]:
         """Decides whether the repeats among these messages stay, which this node has just stored and not yet put.
         Returns the address of each that it withdraws, with that of the earlier copy. Beside an older node all copies
@@ -112,9 +122,7 @@ class ClusterRetries(Retries):
         known = await self._wait_for_choices(queue, repeats, known)
         for message, copies in zip(repeats, known, strict=True):
             stage = Stage.REPLACING if copies else Stage.KEPT
-            if earlier := self._choose_answer(
-                queue, [one for one in copies if message.invocation and one.attempt < message.invocation.attempt]
-            ):
+            if earlier := self._choose_earlier(queue, message, copies):
                 stage, withdrawn[message.address] = Stage.WITHDRAWN, earlier.address
                 self.withdrawn[message.address] = earlier
             decided.setdefault(stage, []).append(message)
@@ -194,6 +202,11 @@ class ClusterRetries(Retries):
         """Returns the copy that will be delivered, if it is recent enough to answer a repeat."""
         best, oldest_ms = _choose(copies), self.clock.now_ms() - limit_window_ms(queue.settings.retention_ms)
         return best if best and ids.ms_of(best.address) >= oldest_ms else None
+
+    def _choose_earlier(self, queue: Queue, message: Message, copies: Sequence[Copy]) -> Copy | None:
+        """Returns the copy of an earlier attempt for which this message can be withdrawn."""
+        call = message.invocation
+        return self._choose_answer(queue, [one for one in copies if call and one.attempt < call.attempt])
 
     async def _wait_for_choices(
         self, queue: Queue, messages: Sequence[Message | Attempt], known: list[list[Copy]], below: int = 0

@@ -280,6 +280,35 @@ async def test_retry_of_a_write_in_doubt_is_delivered_once(site, is_done):
     assert await count_delivered(site) == 1
 
 
+@pytest.mark.parametrize("first", ["slow", "in doubt and delivered", "in doubt"])
+async def test_retry_in_doubt_yields_to_a_first_attempt_that_is_stored_meanwhile(site, first):
+    store, delivered = site.town.store, 0
+    if first == "slow":
+        resume = await stall(site, 1)
+    else:
+        store.fail("append", OutcomeUnknown("timeout"), is_done=True)
+        with pytest.raises(OutcomeUnknown):
+            await attempt(site, 1)
+    append = store.append
+
+    async def time_out(*args):
+        nonlocal delivered
+        if first == "slow":
+            await resume()
+        elif first == "in doubt and delivered":
+            await site.a.repair()
+            delivered = await count_delivered(site)
+        await append(*args)
+        raise OutcomeUnknown("timeout")
+
+    with mock.patch.object(store, "append", time_out), pytest.raises(OutcomeUnknown):
+        await attempt(site, 2)
+    await attempt(site, 3)
+    await site.a.repair()
+    await site.b.repair()
+    assert delivered + await sleeping(site.b.engine, no_pause, count_delivered(site)) == 1
+
+
 @pytest.mark.parametrize("numbers", [(1, 1, 2), (2, 1), (2, 2), (2, 1, 3), (1,) * 20 + (2,)])
 async def test_calls_with_a_constant_id_are_all_delivered(site, numbers):
     for number in numbers:
