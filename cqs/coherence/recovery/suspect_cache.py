@@ -89,11 +89,19 @@ class SuspectCache(Mechanism):
         await self.fallback_leases.adopt(queue, adopted)
 
     async def _read_store(self, queue: Queue, taken: Sequence[Received]) -> tuple[set[int], dict[int, Lease]]:
-        """Returns the addresses that the store does not have, and the leases that it has."""
+        """Returns the addresses that the store does not have, and the leases of the others. Leases are read first,
+        since a delete removes both:
+
+            in the other order              a rival that holds m
+            ──────────────────              ────────────────────
+            m is stored
+                                            deletes m, and its lease with it
+            m has no lease: delivered
+        """
         addresses = [one.address for one in taken]
-        stored = await self.store.filter_stored(queue, addresses)
         leases = await self.store.leases(queue, addresses)
-        return set(addresses) - stored, {lease.address: lease for lease in leases if lease is not None}
+        stored = await self.store.filter_stored(queue, addresses)
+        return set(addresses) - stored, {one.address: one for one in leases if one and one.address in stored}
 
     def _forget_ended(
         self, queue: Queue, own: Sequence[Lease], stored: Mapping[int, Lease], now_ms: int

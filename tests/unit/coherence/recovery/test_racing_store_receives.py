@@ -9,6 +9,7 @@ import pytest
 
 from cqs.cache.interface import TakeRequest
 from cqs.sharding.shard import shard_of
+from cqs.store.interface import Lease
 from tests.support.cluster import two_nodes
 from tests.support.engine import make_bench
 
@@ -135,3 +136,34 @@ async def test_a_receive_from_a_lost_cache_gives_way_to_a_slow_one_from_the_stor
     await coherence.filler.fill_now(queue, 1)
 
     assert len(got) + len(await b.bodies(queue)) == 1
+
+
+async def test_a_receive_from_a_marked_cache_does_not_deliver_what_a_rival_has_received_and_deleted(monkeypatch):
+    """The delete falls between the last two reads of the receive."""
+    town, a, _, queue = await two_nodes()
+    await a.send(queue, "one")
+    (message,) = await a.stored(queue)
+    await town.make_known(queue, "a", "b")
+    store, rival = town.store, Lease(message.address, town.clock.now_ms() + HOUR_MS, 1, town.clock.now_ms(), 2**52)
+    write, reads = store.lease, []
+
+    async def lease_after_rival(*args):
+        await write(queue, [rival])
+        await write(*args)
+        reads.append("armed")
+
+    def delete_after(read):
+        async def reading(*args):
+            found = await read(*args)
+            if reads:
+                await store.delete(queue, [message.address])
+            return found
+
+        return reading
+
+    monkeypatch.setattr(store, "lease", lease_after_rival)
+    for name in ("leases", "filter_stored"):
+        monkeypatch.setattr(store, name, delete_after(getattr(store, name)))
+
+    assert await a.receive(queue) == []
+    assert reads
