@@ -338,6 +338,11 @@ def main() -> None:
     batch = options.batch or (10 if is_topic else 1)
     if not options.python_calls and shutil.which("valgrind") is None:
         sys.exit("This needs valgrind: apt install valgrind")
+    if options.keep:
+        try:
+            options.keep.mkdir(parents=True, exist_ok=True)
+        except OSError as error:
+            parser.error(f"--keep: {options.keep} can't be made a folder: {error.strerror}")
     with tempfile.TemporaryDirectory() as temporary:
         if options.user:
             flags = [*_declare_user(options.user, Path(temporary, "users.toml")), *flags]
