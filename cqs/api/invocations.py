@@ -36,24 +36,20 @@ _match_ruby = re.compile(rb"aws-sdk-ruby3/3\.([0-9]{1,9})\.").match
 _match_retries = re.compile(rb"([0-9]{1,9})/").match
 _find_attempt = re.compile(rb"(?:^|;) *attempt=([0-9]{1,9}) *(?:;|$)").search
 _encode = msgspec.msgpack.Encoder().encode
-_UUID_LENGTH = 36
+_UUID_LENGTH, _CACHED_BYTES_MAX = 36, 1_024
 _INDEXES = [bytes([index]) for index in range(256)]
 
 
 def read_attempt(head: Head) -> tuple[bytes, int]:
     """Returns the call's id, or b"" if it has none, and the attempt's number from 1. A call that gives no number is a
     first attempt."""
-    call_id, numbering = head.get(b"amz-sdk-invocation-id"), head.get(b"amz-sdk-request")
-    if not call_id:
+    if not (call_id := head.get(b"amz-sdk-invocation-id")):
         if not (call_id := head.get(b"aws-sdk-invocation-id")):
             return b"", 1
         if retries := _match_retries(head.get(b"aws-sdk-retry", b"")):
             return call_id, min(int(retries[1]) + 1, ATTEMPT_MAX)
-    if not numbering:
-        return call_id, 1
-    if (ruby := _match_ruby(head.get(b"user-agent", b""))) and int(ruby[1]) < _RUBY_MINOR_FROM_ONE:
-        return _RUBY_MARK + call_id, _parse_attempt(numbering, 1)
-    return call_id, _parse_attempt(numbering)
+    mark, attempt = _parse_attempt(head.get(b"amz-sdk-request"), head.get(b"user-agent"))
+    return mark + call_id, attempt
 
 
 def read_invocation(request: Request, head: Head, caller: Caller) -> Invocation | None:
@@ -71,21 +67,24 @@ def identify_receives(
 ) -> tuple[Invocation | None, ...]:
     """Returns the identity of each of a caller's equal receives, or () if none has an id. Their keys are only cached,
     so they may be longer than others: one digest of what the calls share is followed by each call's id."""
-    shared = b""
+    if not any(call_ids):
+        return ()
+    digest = _digest_cached if len(request.body) + len(request.target) <= _CACHED_BYTES_MAX else _digest
+    shared = digest((caller.account, caller.user_id, request.target, request.body))
     found: list[Invocation | None] = []
-    for call_id in call_ids:
-        if call_id:
-            shared = shared or _digest((caller.account, caller.user_id, request.target, request.body))
-            found.append(Invocation(shared + (call_id if len(call_id) <= _UUID_LENGTH else _digest(call_id)), attempt))
-        else:
-            found.append(None)
-    return tuple(found) if shared else ()
+    for one in call_ids:
+        found.append(Invocation(shared + (one if len(one) <= _UUID_LENGTH else _digest(one)), attempt) if one else None)
+    return tuple(found)
 
 
 def _digest(value: object) -> bytes:
     digest = new_md5()
     digest.update(_encode(value))
     return digest.digest()
+
+
+_digest_cached = lru_cache(1_024)(_digest)
+"""Serves short receives, which a consumer sends again and again."""
 
 
 def identify_messages(
@@ -122,7 +121,11 @@ def identify_messages(
     return [(Invocation(key + _INDEXES[index], attempt), md5) for index, (md5, _) in enumerate(contents)]
 
 
-@lru_cache(32)
-def _parse_attempt(header: bytes, offset: int = 0) -> int:
-    found = _find_attempt(header)
-    return 1 if found is None else max(1, min(int(found[1]) + offset, ATTEMPT_MAX))
+@lru_cache(128)
+def _parse_attempt(numbering: bytes | None, agent: bytes | None) -> tuple[bytes, int]:
+    """Returns what stands before the call's id, and the attempt's number from 1."""
+    if not numbering:
+        return b"", 1
+    ruby, found = _match_ruby(agent or b""), _find_attempt(numbering)
+    mark, offset = (_RUBY_MARK, 1) if ruby and int(ruby[1]) < _RUBY_MINOR_FROM_ONE else (b"", 0)
+    return mark, 1 if found is None else max(1, min(int(found[1]) + offset, ATTEMPT_MAX))

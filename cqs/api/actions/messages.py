@@ -153,10 +153,10 @@ def identify(
     context: Context, queue: Queue, entries: Sequence[SendMessageRequest | SendMessageBatchRequestEntry]
 ) -> Sequence[tuple[Invocation, bytes] | None]:
     """Returns what `parse_message` needs to make a retry of each message known. FIFO sends have their own ids."""
-    is_needed = context.engine.tuning.is_retry_dedup_on and not queue.settings.is_fifo
+    if not context.engine.tuning.is_retry_dedup_on or queue.settings.is_fifo:
+        return [None] * len(entries)
     call_id, attempt = read_attempt(context.head)
-    found = is_needed and identify_messages(call_id, context.caller, queue.uid, entries, attempt)
-    return found or [None] * len(entries)
+    return identify_messages(call_id, context.caller, queue.uid, entries, attempt) or [None] * len(entries)
 
 
 def parse_message(
