@@ -479,6 +479,7 @@ async def _serve_store(process: _Process, backend: Backend, pair: _Pair | None =
         readiness.sources["store"] = wiring.watch_saturation(engine, backend).check
         readiness.sources["damage"] = engine.coherence.damaged.describe_trouble
         readiness.sources["change log"] = lambda: engine.change_log.trouble
+        readiness.sources["journal memory"] = lambda: journal.recorder.spool_trouble if journal else ""
         readiness.sources["journal upload"] = lambda: process.uploader.trouble if process.uploader else ""
         readiness.sources["certificate"] = lambda: certificate.trouble if certificate else ""
         readiness.sources["configuration"] = lambda: _NOT_APPLIED + refused[0] if refused else ""

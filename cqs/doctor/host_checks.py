@@ -12,6 +12,7 @@ from cqs.config import Config
 from cqs.config.data_dir import resolve_data_dir
 from cqs.config.values import show_size, with_home
 from cqs.errors import ConfigError
+from cqs.journal import spool
 from cqs.runtime.open_files import FILES_RESERVED, is_too_low
 from cqs.runtime.tls import days_left, load_certificate
 from cqs.runtime.wiring import journal_folder
@@ -36,6 +37,8 @@ def check_host(config: Config, backend: Backend | None) -> Iterator[Finding]:
     yield from _certificate(config)
     if journal := journal_folder(config):
         yield from _folder("journal folder", journal, "journal_dir")
+        if problem := spool.probe():
+            yield warning("journal memory", problem, spool.REMEDY)
     if backend is not None and backend.is_shared and config.security.auth != "open" and not config.security.master_key:
         problem = f"not given; with {backend.title} every node needs the same one"
         yield error("master_key", problem, "openssl rand -base64 32")

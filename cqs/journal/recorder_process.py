@@ -46,6 +46,8 @@ class RecorderProcess:
         """The orphans that the recorder has adopted, until they are taken from here."""
         self.trouble = ""
         """Why nothing can be written now, or "" if all is well."""
+        self.spool_trouble = ""
+        """Why the spool would not survive a kill of both processes, as sentences, or "" if it would."""
         self._started_s = 0.0
         self._opening: asyncio.Future[str] | None = None
         self._ending: asyncio.Future[None] | None = None
@@ -61,7 +63,7 @@ class RecorderProcess:
     async def open(self) -> None:
         """Starts the process, and returns when the first file has begun. Raises CannotStart."""
         self._loop = asyncio.get_running_loop()
-        self._buffer.spool = _create_spool()
+        self._buffer.spool = self._create_spool()
         self._on_tick()
         self._opening = self._loop.create_future()
         self._start()
@@ -161,15 +163,16 @@ class RecorderProcess:
         if self._ending is not None:
             self._ending.set_result(None)
 
-
-def _create_spool() -> spools.Spool:
-    """Returns a new spool, if possible one that outlives its processes. Raises CannotStart."""
-    name = spools.draw_name(random.Random())
-    try:
-        return spools.create(name)
-    except OSError as error:
-        _log.warning("journal_shared_memory_unusable", folder=str(spools.FOLDER), reason=error.strerror)
-    try:
-        return spools.create_unnamed(name)
-    except OSError as error:
-        raise CannotStart(f"The journal gets no memory for its events: {error.strerror}.") from error
+    def _create_spool(self) -> spools.Spool:
+        """Returns a new spool, if possible one that outlives its processes. Raises CannotStart."""
+        name = spools.draw_name(random.Random())
+        try:
+            return spools.create(name)
+        except OSError as error:
+            _log.warning("journal_shared_memory_unusable", folder=str(spools.FOLDER), reason=error.strerror)
+            if problem := spools.describe_failure(error):
+                self.spool_trouble = f"{problem} To mend it, {spools.REMEDY}."
+        try:
+            return spools.create_unnamed(name)
+        except OSError as error:
+            raise CannotStart(f"The journal gets no memory for its events: {error.strerror}.") from error

@@ -18,15 +18,17 @@ import errno
 import mmap
 import os
 import random
+import sys
 import tempfile
 import weakref
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
 
 from cqs.util.files import lock, wait_for_lock
 
 FOLDER = Path("/dev/shm")
 RING_BYTES_MIN, RING_BYTES_MAX = 1 << 20, 8 << 20
+REMEDY = "let the server's user write there, with 8 MiB free, and restart the server"
 _SHARE = 8
 """A ring takes at most this part of the free space. A container has 64 MB for all of its workers."""
 _PREFIX = "cqs-journal-1."
@@ -147,6 +149,27 @@ def create(name: str) -> Spool:
         except OSError:
             delete(name)
             raise
+
+
+def probe() -> str:
+    """Creates a spool and removes it. Returns `describe_failure`'s sentence if that fails, and otherwise ""."""
+    name = draw_name(random.Random())
+    try:
+        with closing(create(name)):
+            delete(name)
+    except OSError as error:
+        return describe_failure(error)
+    return ""
+
+
+def describe_failure(error: OSError) -> str:
+    """Says what follows from an error of `create`. Returns "" on a system without FOLDER, where there is no remedy."""
+    if sys.platform != "linux":
+        return ""
+    return (
+        f"User {os.geteuid()} can't keep the journal's latest events in {FOLDER} ({error.strerror}), so a kill leaves "
+        "a gap in the audit."
+    )
 
 
 def create_unnamed(name: str) -> Spool:

@@ -29,6 +29,7 @@ PACKAGES = {
     "promtool": "prometheus",
     "systemd-analyze": "systemd",
     "prlimit": "util-linux",
+    "setpriv": "util-linux",
     "nsenter": "util-linux",
     "ip": "iproute2",
     "buildah": "buildah",
