@@ -13,6 +13,7 @@ import io
 import json
 import re
 from collections.abc import Iterable, Sequence
+from typing import BinaryIO
 from urllib.parse import quote
 
 from aiohttp import web
@@ -27,8 +28,8 @@ _NUMBER = re.compile(r"-?[0-9]+(\.[0-9]+)?")
 _PLAIN_NAME = re.compile(r"[^A-Za-z0-9._-]+")
 
 
-def attachment(content: bytes, name: str, content_type: str) -> web.Response:
-    """Returns the bytes as a download with this name."""
+def attachment(content: bytes | BinaryIO, name: str, content_type: str) -> web.Response:
+    """Returns a download with this name. An open file is sent in pieces, and then closed."""
     plain = _PLAIN_NAME.sub("_", name)[:120] or "file"
     response = web.Response(body=content)
     response.headers["Content-Type"] = content_type

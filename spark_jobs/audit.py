@@ -32,6 +32,7 @@ from spark_jobs.checks.findings import Kind, Tally, Totals, kind_in
 from spark_jobs.checks.history import LIVES
 from spark_jobs.checks.judging import Judged, judge_steps
 from spark_jobs.checks.loss import NOT_RECORDED
+from spark_jobs.checks.missing_messages import write_missing_messages
 from spark_jobs.checks.missing_nodes import count_signs
 from spark_jobs.checks.order import IS_PLACED, ORDER_RECEIVED, ORDER_SENT, SHARD, count_order, rank_messages
 from spark_jobs.checks.publishes import Publishes
@@ -40,7 +41,7 @@ from spark_jobs.checks.reconcile import Reconciled, count_reconciled
 from spark_jobs.checks.retries import pair_copies
 from spark_jobs.checks.statement import Ledger, build_statement
 from spark_jobs.checks.tables import POOL_TABLES, ROWS_SHOWN, Tables
-from spark_jobs.checks.verdict import Verdict, decide_verdict, describe_unended
+from spark_jobs.checks.verdict import Verdict, decide_verdict, describe_unended, require_accounted_time
 from spark_jobs.checks.window import Window, format_utc, is_within
 from spark_jobs.common import files
 from spark_jobs.common.staging import TIME_MS_MAX, is_small, materialize, union_all, write_parquet
@@ -261,6 +262,7 @@ def _audit_journal(
 
     write_parquet(accounts.select_verdicts(windows, period), f"{output}/verdicts")
     write_parquet(messages.where("is_heard").select(LIVES), f"{output}/lives")
+    write_missing_messages(found, output, is_empty=not (ledger.count("lost") or ledger.count("undecided")))
     write_parquet(journal.bad, f"{output}/bad_lines")
     tables.write_times()
     is_loss_known = result.verdict.lost is not None and (has_store or rules.is_drained or totals.of(Kind.LOST) > 0)
@@ -315,12 +317,13 @@ def _conclude(
         unended=unended,
         publishes=published,
     )
+    statement = build_statement(ledger, period, evidence, latest_ms, totals.of(Kind.LOST_TO_POP))
+    verdict = require_accounted_time(verdict, statement.until_ms)
     if window:
         unread = [window.describe_unread(journal.unread)] if journal.unread else []
         if rules.gone_before_ms and not rules.queue_prefix:
             unread = [f"messages sent before {format_utc(rules.gone_before_ms)} had left the store, and were not read"]
         verdict = replace(verdict, reasons=(*verdict.reasons, *unread, window.describe(totals)))
-    statement = build_statement(ledger, period, evidence, latest_ms, totals.of(Kind.LOST_TO_POP))
     read = journal.nodes, journal.began_ms, journal.ended_ms, window, journal.unread
     return Audit(totals, verdict, integrity, {}, None, *read, published, statement, ledger.tallies), period
 

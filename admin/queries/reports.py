@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Sequence
 from pathlib import Path, PurePosixPath
-from typing import TypeVar
+from typing import BinaryIO, TypeVar
 
 import msgspec
 
@@ -18,7 +18,7 @@ from cqs.audit.statement import Statement
 from cqs.identity import ACCOUNT_ID
 from cqs.queue import QueueName
 
-from .statements import parse_statement
+from .statements import is_proof_empty, parse_statement
 
 FILES_MAX = 500
 DEPTH_MAX = 3
@@ -63,18 +63,24 @@ def list_reports(directory: Path) -> list[Report]:
     return found[:FILES_MAX]
 
 
-def read(directory: Path, name: str) -> tuple[bytes, str] | None:
-    """Returns the bytes and content type of a listed file; None for anything else, or a file that is too large."""
+def open_report(directory: Path, name: str) -> BinaryIO | None:
+    """Opens a listed file, of any size. Returns None for anything else."""
     if not any(report.name == name for report in list_reports(directory)):
         return None
-    path = directory / name
     try:
-        descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC)
+        return os.fdopen(os.open(directory / name, os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC), "rb")
     except OSError:
         return None
-    with os.fdopen(descriptor, "rb") as file:
+
+
+def read(directory: Path, name: str, *, may_cut: bool = False) -> tuple[bytes, str] | None:
+    """Returns the bytes and content type of a listed file, or None for anything else. Of a file that is too large, it
+    returns the start with `may_cut`, and otherwise None."""
+    if (file := open_report(directory, name)) is None:
+        return None
+    with file:
         content = file.read(BYTES_MAX + 1)
-    return (content, TYPES[path.suffix]) if len(content) <= BYTES_MAX else None
+    return (content, TYPES[PurePosixPath(name).suffix]) if may_cut or len(content) <= BYTES_MAX else None
 
 
 def _read_changed_s(path: Path) -> float:
@@ -229,6 +235,8 @@ def read_audits(reports: Sequence[Report], read: Callable[[str], bytes | None]) 
             page = PurePosixPath(report.name).with_name(PAGE).as_posix()
             if statement := parse_statement(content):
                 statement = msgspec.structs.replace(statement, windows=(), incidents=(), examples=())
+            if is_proof_empty(parsed.verdict.state, statement):
+                parsed.verdict = _Verdict("unproven")
             found.append(
                 Audit(
                     name=page if page in names else report.name,

@@ -33,6 +33,11 @@ def parse_statement(content: bytes | bytearray) -> Statement | None:
     return statement if statement is None or _is_valid(statement) else UNREADABLE
 
 
+def is_proof_empty(state: str, statement: Statement | None) -> bool:
+    """Returns whether the verdict is "proven" although no time is accounted for, as audits until 0.8 could write it."""
+    return state == "proven" and statement is not None and not statement.until_ms
+
+
 def is_stalled(statement: Statement, now_ms: int, *, is_uploaded: bool) -> bool:
     """Returns whether a stream's time has stopped advancing, or a wrong clock has put it far ahead, which would hide
     that."""

@@ -11,7 +11,7 @@ import msgspec
 from cqs.audit.statement import Statement
 from cqs.util.tls import get_https_context
 
-from ..queries.statements import NUMBER_MAX, STALE_MS, parse_statement
+from ..queries.statements import NUMBER_MAX, STALE_MS, is_proof_empty, parse_statement
 
 TIMEOUT_S = 5
 BYTES_MAX = 20_000_000
@@ -99,6 +99,9 @@ async def _parse_response(response: aiohttp.ClientResponse) -> LiveAudit:
         if len(content) > BYTES_MAX:
             return LiveAudit(problem=f"sent more than {BYTES_MAX:,} bytes")
     try:
-        return LiveAudit(msgspec.json.decode(content, type=Figures), statement=parse_statement(content))
+        figures, statement = msgspec.json.decode(content, type=Figures), parse_statement(content)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
         return LiveAudit(problem="sent something other than an audit's figures")
+    if is_proof_empty(figures.verdict.state, statement):
+        figures = msgspec.structs.replace(figures, verdict=Verdict("unproven"))
+    return LiveAudit(figures, statement=statement)

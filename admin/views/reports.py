@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 
 from aiohttp import web
 
-from cqs.audit.statement import Statement
+from cqs.audit.statement import MISSING_FILE, Statement
 
 from ..context import RequestContext
 from ..exports import attachment
@@ -34,6 +34,8 @@ from .timeline import build_timeline
 
 SHOWN_AS_TEXT_MAX = 400_000
 LIVE_ROWS_MAX = 20
+_HIDE_DOWNLOADS = b"<style>.download{display:none}</style>"
+"""A report's frame may not download, so the page around it has the link."""
 
 
 class _Listing(NamedTuple):
@@ -99,7 +101,7 @@ def _list(directory: Path) -> _Listing:
 
 async def show(context: RequestContext) -> web.StreamResponse:
     """Shows one report within the page: text as text, anything else in a frame of its own."""
-    name, content, content_type = await _read(context)
+    name, content, content_type = await _read(context, may_cut=context.parts["name"].endswith(".csv"))
     is_text = content_type.startswith("text/plain") or content_type in ("application/json", "text/csv; charset=utf-8")
     text = content[:SHOWN_AS_TEXT_MAX].decode("utf-8", "replace") if is_text else ""
     file, figures = PurePosixPath(name).name, await _read_figures(context, name)
@@ -107,6 +109,7 @@ async def show(context: RequestContext) -> web.StreamResponse:
     return context.page(
         "report.html",
         name=name,
+        missing=await _find_missing(context, name) if file == PAGE else None,
         statement=statement,
         timeline=build_timeline(context, statement) if statement else None,
         is_stale=file == STREAM and _is_stalled(context, statement),
@@ -119,6 +122,13 @@ async def show(context: RequestContext) -> web.StreamResponse:
     )
 
 
+async def _find_missing(context: RequestContext, name: str) -> str | None:
+    """Returns the name of the list of lost and undecided messages beside the report, if there is one."""
+    directory, beside = context.console.about.reports, PurePosixPath(name).with_name(MISSING_FILE).as_posix()
+    listed = await asyncio.to_thread(reports.list_reports, directory) if directory is not None else []
+    return beside if any(one.name == beside for one in listed) else None
+
+
 async def _read_figures(context: RequestContext, name: str) -> bytes:
     """Returns the figures beside the report, or the report if it is the figures; empty if there are none."""
     directory = context.console.about.reports
@@ -129,20 +139,29 @@ async def _read_figures(context: RequestContext, name: str) -> bytes:
 
 async def raw(context: RequestContext) -> web.StreamResponse:
     """Serves the file itself: displayed only in the page's frame, or downloaded."""
-    name, content, content_type = await _read(context)
     if context.query("download"):
-        return attachment(content, name.rpartition("/")[2], "application/octet-stream")
-    response = web.Response(body=content)
+        return await _download(context)
+    name, content, content_type = await _read(context)
+    response = web.Response(body=content + _HIDE_DOWNLOADS * (PurePosixPath(name).name == PAGE))
     response.headers["Content-Type"] = content_type
     response.headers["Content-Security-Policy"] = REPORT_POLICY
     response.headers["X-Frame-Options"] = "SAMEORIGIN"
     return response
 
 
-async def _read(context: RequestContext) -> tuple[str, bytes, str]:
+async def _download(context: RequestContext) -> web.StreamResponse:
     context.check_server_account()
     directory, name = context.console.about.reports, context.parts["name"]
-    found = await asyncio.to_thread(reports.read, directory, name) if directory is not None else None
+    file = await asyncio.to_thread(reports.open_report, directory, name) if directory is not None else None
+    if file is None:
+        raise web.HTTPNotFound
+    return attachment(file, name.rpartition("/")[2], "application/octet-stream")
+
+
+async def _read(context: RequestContext, *, may_cut: bool = False) -> tuple[str, bytes, str]:
+    context.check_server_account()
+    directory, name = context.console.about.reports, context.parts["name"]
+    found = await asyncio.to_thread(reports.read, directory, name, may_cut=may_cut) if directory is not None else None
     if found is None:
         raise web.HTTPNotFound
     return name, *found

@@ -14,6 +14,9 @@ import msgspec
 WINDOW_MS = 60_000
 """A message belongs to the window of this length in which it was sent."""
 
+MISSING_FILE = "missing.csv"
+"""The file beside a batch audit's report that lists all lost and undecided messages, if there are any."""
+
 WindowVerdict = Literal["proven", "pending", "unproven", "violated"]
 """The verdicts on a window, from best to worst. A window is pending until the journals of all servers have passed its
 end."""

@@ -47,7 +47,8 @@ class Period:
             return "violated"
         if undecided or any(gap.from_ms < from_ms + length_ms and from_ms <= gap.until_ms for gap in self.gaps):
             return "unproven"
-        return "proven" if self.is_final or from_ms + length_ms <= self.until_ms else "pending"
+        is_covered = self.is_final or from_ms + length_ms <= self.until_ms
+        return "proven" if is_covered and self.until_ms > self.from_ms else "pending"
 
 
 def count_windows(messages: DataFrame, found: DataFrame | None, by: Sequence[str] = WINDOW) -> DataFrame:

@@ -254,6 +254,15 @@ def decide_verdict(
     return Verdict(State.PROVEN, 0, (f"{proof} is accounted for", *notes))
 
 
+def require_accounted_time(verdict: Verdict, until_ms: int) -> Verdict:
+    """Returns the verdict, but "unproven" for "proven" if `until_ms`, the statement's time, is 0. The first reason of a
+    proven verdict states the proof, and is replaced."""
+    if until_ms or verdict.state is not State.PROVEN:
+        return verdict
+    reason = "nothing wrong was found so far, but the first proof waits for later events or a census"
+    return Verdict(State.UNPROVEN, None, (reason, *verdict.reasons[1:]))
+
+
 def describe_loss(gone: int, changed: int) -> str:
     """Says in a sentence how many messages are lost, counting those with a changed body."""
     text = counted(gone + changed, "acknowledged message is lost", "acknowledged messages are lost")

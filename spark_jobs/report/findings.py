@@ -10,10 +10,10 @@ from enum import Enum
 from html import escape
 from typing import Any
 
-from cqs.audit.statement import Status, name_kind
+from cqs.audit.statement import MISSING_FILE, Status, name_kind
 from spark_jobs.audit import Audit
 from spark_jobs.checks.findings import Kind
-from spark_jobs.report.html import bullets, number, section, table
+from spark_jobs.report.html import bullets, fold, number, section, table
 from spark_jobs.report.sources import SOURCES, folder_of
 from spark_jobs.report.times import format_moment
 from spark_jobs.views import JOURNAL, Differences
@@ -59,6 +59,11 @@ ALLOWED = {
 }
 MEANINGS = VIOLATIONS | DOUBTS | ALLOWED
 """The explanation of each kind of finding, the worst kind first."""
+_SEVERITIES = dict.fromkeys(Status, Severity.ALLOWED) | {
+    Status.VIOLATION: Severity.VIOLATION,
+    Status.UNDECIDED: Severity.DOUBT,
+    Status.PENDING: Severity.DOUBT,
+}
 _APPARENT = "As it appears in the lines that were read. The reasons at the top say what else may explain it."
 _NOT_RECEIVED = {
     Severity.VIOLATION: "Receivers emptied the queues, so these are lost.",
@@ -92,7 +97,7 @@ def judge_kind(view: Audit, kind: Kind) -> Severity:
 
 def render_findings(views: Mapping[str, Audit], differences: Differences) -> str:
     """Renders a card for each kind of finding, the worst first. A kind stands where the view that judges it worst puts
-    it."""
+    it. The kinds that are no violation are folded."""
     found: dict[Kind, list[tuple[Severity, str]]] = {
         kind: [_of_view(name, view, kind) for name, view in views.items() if count_kind(view, kind)]
         for kind in MEANINGS
@@ -104,12 +109,16 @@ def render_findings(views: Mapping[str, Audit], differences: Differences) -> str
         found[Kind.VIEWS_DIFFER] = [(Severity.VIOLATION, summary + bullets(differences.reasons) + examples)]
     order = list(Severity)
     worst = {kind: min((severity for severity, _ in parts), key=order.index) for kind, parts in found.items() if parts}
-    cards = [
-        f'<article class="{worst[kind].name.lower()}"><h3>{name_kind(kind)}</h3><p>{escape(MEANINGS[kind])}</p>'
+    cards = {
+        kind: f'<article class="{worst[kind].name.lower()}"><h3>{name_kind(kind)}</h3><p>{escape(MEANINGS[kind])}</p>'
         f"{''.join(text for _, text in found[kind])}</article>"
         for kind in sorted(worst, key=lambda kind: order.index(worst[kind]))
-    ]
-    return section("Findings", "".join(cards) or "<p>None.</p>")
+    }
+    allowed = "".join(card for kind, card in cards.items() if worst[kind] is Severity.ALLOWED)
+    others = "".join(card for kind, card in cards.items() if worst[kind] is not Severity.ALLOWED)
+    return section("Findings", others or "<p>None is a violation or undecided.</p>") + (
+        fold("Findings that are no violation", allowed) if allowed else ""
+    )
 
 
 def _of_view(name: str, view: Audit, kind: Kind) -> tuple[Severity, str]:
@@ -121,9 +130,21 @@ def _of_view(name: str, view: Audit, kind: Kind) -> tuple[Severity, str]:
     if name == JOURNAL and kind in VIOLATIONS and severity is Severity.DOUBT:
         notes.append(_APPARENT)
     if sum(row.get("amount") or 1 for row in rows) < count:
-        notes.append(f"All are in {folder_of(name, 'findings')} beside this page.")
-    summary = f"<p>{_badge(severity)} <b>{number(count)}</b> {SOURCES[name]}. {escape(' '.join(notes))}</p>"
+        is_listed = view.statement and kind in (Kind.LOST, Kind.PERHAPS_ENDED) and severity is not Severity.ALLOWED
+        notes.append(f"All are in {MISSING_FILE if is_listed else folder_of(name, 'findings')} beside this page.")
+    counts = " ".join(f"{_badge(one)} <b>{number(part)}</b>" for one, part in _split_count(view, kind).items())
+    summary = f"<p>{counts} {SOURCES[name]}. {escape(' '.join(notes))}</p>"
     return severity, summary + _examples(kind, rows)
+
+
+def _split_count(view: Audit, kind: Kind) -> dict[Severity, int]:
+    """Counts the findings of this kind by what they mean for the verdict, the worst first, as the headline does."""
+    worst, counts = judge_kind(view, kind), dict.fromkeys(Severity, 0)
+    for one in view.tallies:
+        counts[_SEVERITIES[one.status]] += one.count if one.kind is kind else 0
+    rest = count_kind(view, kind) - sum(counts.values())
+    counts[Severity.ALLOWED if any(counts.values()) else worst] += rest
+    return {severity: count for severity, count in counts.items() if count > 0}
 
 
 def _badge(severity: Severity) -> str:

@@ -14,6 +14,7 @@ GROUPS_SHOWN = 20
 _FATES = {
     "acknowledged": "acknowledged",
     "received": "received",
+    "lost": "lost",
     "duplicates": "duplicates",
     "duplicate_rate": "λ",
     "not_received": "not received",
@@ -45,7 +46,7 @@ def render_groups(tables: Mapping[str, _Rows], view: str = JOURNAL) -> str:
 def _group_section(kind: str, rows: _Rows, view: str) -> str:
     if not any(row[kind] for row in rows):
         return ""
-    shown = [{**row, **_order_of(row)} for row in rows[:GROUPS_SHOWN]]
+    shown = [{**row, **_order_of(row), "lost": _count_lost(row)} for row in rows[:GROUPS_SHOWN]]
     names = [str(row[kind]) or f"(no {kind})" for row in shown]
     drawn = "".join(
         f"<h3>{heading}</h3>{bars(names, Series(heading, [row[column] for row in shown], css))}"
@@ -59,6 +60,12 @@ def _group_section(kind: str, rows: _Rows, view: str) -> str:
     fates = f"<h3>What became of the messages</h3>{table(head | _FATES, shown)}"
     times = f"<h3>Order and latency</h3>{table(head | _TIMES | calls, shown)}"
     return view_section(f"{kind.title()}s", view, more + fates + times + drawn)
+
+
+def _count_lost(row: Mapping[str, Any]) -> int | None:
+    """Counts a group's lost messages, or returns None if that is not proven. Its column `lost` has only one kind."""
+    rate = row.get("loss_rate")
+    return None if rate is None else round(rate * row["acknowledged"]) or row.get("lost", 0)
 
 
 def _order_of(row: Mapping[str, Any]) -> dict[str, float | None]:

@@ -152,6 +152,8 @@ article .text+.text:before{content:" · ";color:var(--soft)}}
 .summary th{font-size:15px;color:var(--ink)}.summary tbody th{text-align:left;padding-left:0}
 .summary small{display:block;font-weight:400}.summary td{vertical-align:top}
 h2{font-size:20px;margin:36px 0 8px;border-bottom:1px solid var(--edge);padding-bottom:6px}
+.fold{border-bottom:1px solid var(--edge)}.fold[open]{padding-bottom:16px}.fold>summary{padding:8px 0;cursor:pointer}
+.fold>summary h2{display:inline;font-size:16px;border:0}a{color:var(--a)}
 h3{font-size:14px;color:var(--soft);font-weight:600;margin:18px 0 4px}
 .wide{overflow-x:auto}table{border-collapse:collapse;width:100%;font-variant-numeric:tabular-nums}
 th,td{text-align:right;padding:5px 10px;border-bottom:1px solid var(--edge);white-space:nowrap}
@@ -184,6 +186,11 @@ text-align:center;text-decoration:none}.timeline .pending{border-style:dashed}.t
 
 def section(heading: str, content: str) -> str:
     return f"<section><h2>{escape(heading)}</h2>{content}</section>"
+
+
+def fold(heading: str, content: str) -> str:
+    """Renders a section that shows only its heading until the reader opens it."""
+    return f'<details class="fold"><summary><h2>{escape(heading)}</h2></summary>{content}</details>'
 
 
 def bullets(items: Sequence[str]) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from cqs.util.plural import plural
-from spark_jobs.report.html import bullets, facts, number, section, table
+from spark_jobs.report.html import bullets, facts, fold, number, table
 from spark_jobs.report.sources import view_section
 from spark_jobs.views import CLIENTS, Load
 from spark_jobs.workload import Workload
@@ -35,7 +35,7 @@ def render_load(load: Load | None, faults: Sequence[str]) -> str:
         body += facts(asked | {plural(len(load.endpoints), "endpoint"): ", ".join(load.endpoints)})
         body += f"<h3>Achieved, as the clients saw it</h3>{facts(achieved)}"
     body += f"<h3>Injected faults</h3>{bullets(faults)}" if faults else ""
-    return section("Workload", body) if body else ""
+    return fold("Workload", body) if body else ""
 
 
 def render_jepsen(counts: Mapping[str, int]) -> str:

@@ -1,4 +1,4 @@
-"""The report of one audit: the verdict, the findings, then figures, workload, plots and tables. The page is
+"""The report of one audit: the verdict, the findings, then folded figures, plots and tables. The page is
 self-contained HTML without scripts; its figures are written beside it as `report.json`, for the console, for
 `--compare` and for other programs. It has up to two views: what the journal says, and what the clients saw."""
 
@@ -13,6 +13,8 @@ from typing import Any
 
 import msgspec
 
+from cqs.audit.statement import MISSING_FILE
+from cqs.util.plural import plural
 from spark_jobs.audit import OUTPUT_TABLES, Audit
 from spark_jobs.checks.findings import Kind
 from spark_jobs.checks.verdict import State
@@ -24,7 +26,7 @@ from spark_jobs.journal.integrity import Gap
 from spark_jobs.report.comparison import FIGURES, read_figures, render_comparison
 from spark_jobs.report.findings import MEANINGS, render_findings
 from spark_jobs.report.groups import render_groups, render_pools, render_topics
-from spark_jobs.report.html import STYLE, bullets, facts, number, section, table
+from spark_jobs.report.html import STYLE, bullets, facts, fold, number, table
 from spark_jobs.report.load import describe_cut, render_jepsen, render_load
 from spark_jobs.report.performance import Answer, render_pace, render_performance
 from spark_jobs.report.summary import render_summary
@@ -37,7 +39,7 @@ PAGE = "report.html"
 
 def remove_report(output: str) -> None:
     """Removes an earlier report, so that nobody mistakes it for that of an audit that fails."""
-    for name in (PAGE, FIGURES):
+    for name in (PAGE, FIGURES, MISSING_FILE):
         files.remove(files.join(output, name))
 
 
@@ -48,7 +50,8 @@ def prepare_output(
     `tables`: those that the job writes besides the audit's. Raises NoOutput."""
     before = read_figures(compare) if compare else None
     lock_output(output)
-    claim_output(output, inputs, results=FIGURES, tables=[*OUTPUT_TABLES, *tables, "stage"], others=[PAGE, INCOMING])
+    others = [PAGE, MISSING_FILE, INCOMING]
+    claim_output(output, inputs, results=FIGURES, tables=[*OUTPUT_TABLES, *tables, "stage"], others=others)
     remove_report(output)
     return before
 
@@ -97,15 +100,15 @@ def _page(
     line = f"<p><b>{escape(found.statement.text)}</b></p>" if found.statement else ""
     verdict = (
         f'<header class="{state.value}"><p class="run">{title}</p><h1>{state.value}</h1>'
-        f"<p>{_explain(state, views)}</p>{line}{bullets(found.verdict.reasons)}{cut}</header>"
+        f"<p>{_explain(state, views)}</p>{line}{_link_missing(journal)}{bullets(found.verdict.reasons)}{cut}</header>"
     )
     body = [
         f'<div class="beside">{verdict}{render_pace(answer)}</div>' if answer else verdict,
         render_performance(answer, before) if answer else "",
         render_timeline(found.statement) if found.statement else "",
         render_findings(views, found.differences if isinstance(found, Views) else Differences()),
-        render_summary(views),
         render_comparison(views, before) if before else "",
+        render_summary(views),
         render_load(load, figures["faults"]),
         render_waits(views[name], name),
         render_spans(views[name], name, figures["faults_by_span"]),
@@ -113,12 +116,24 @@ def _page(
         render_groups(views[name].tables, name),
         render_jepsen(figures["jepsen"]),
         _journal(journal) if journal else "",
-        section("This report", facts({"command": figures["command"], "made": made})),
+        fold("This report", facts({"command": figures["command"], "made": made})),
     ]
     return (
         f'<!doctype html><html lang="en"><meta charset="utf-8"><title>{title}: {state.value}</title>'
         f'<meta name="viewport" content="width=device-width"><style>{STYLE}</style><main>{"".join(body)}</main></html>'
     )
+
+
+def _link_missing(journal: Audit | None) -> str:
+    """Links to the file of lost and undecided messages, if there is one. The console's frame can't download, so the
+    console hides the class `download`, and has a button instead."""
+    if journal is None or (statement := journal.statement) is None:
+        return ""
+    counts = {"lost": statement.lost, "undecided": statement.undecided}
+    if not (named := " and ".join(f"{number(count)} {state}" for state, count in counts.items() if count)):
+        return ""
+    text = f"{MISSING_FILE} lists the {named} {plural(sum(counts.values()), 'message', 'messages')}"
+    return f'<p class="download"><a href="{MISSING_FILE}" download="">{text}</a></p>'
 
 
 def _explain(state: State, views: Mapping[str, Audit]) -> str:
@@ -160,7 +175,7 @@ def _journal(found: Audit) -> str:
         "copies skipped": str(len(whole.duplicates)),
         "sampled": f"one message in {whole.sampled}" if whole.sampled > 1 else "every message",
     }
-    return section("The audited journal", facts(details) + gaps)
+    return fold("The audited journal", facts(details) + gaps)
 
 
 def _name_views(found: Audit | Views) -> dict[str, Audit]:

@@ -10,7 +10,7 @@ import msgspec
 
 from cqs.events import MESSAGE_ACTIONS
 from spark_jobs.clients.performance import Pace, Performance
-from spark_jobs.report.html import bullets, number, section, table
+from spark_jobs.report.html import bullets, fold, number, table
 from spark_jobs.report.paper_table import HEAD
 
 WORSE_FACTOR, WORSE_MS = 2, 50
@@ -83,7 +83,7 @@ def render_performance(answer: Answer, before: Mapping[str, Any] | None) -> str:
     return (
         f'<div class="beside" id="performance">{totals}{times}</div><p><small>{_METHOD}{compared}</small></p>'
         + (f"<h3>What this run could not repeat</h3>{bullets(notes)}" if notes else "")
-        + (section("The table of the CQS paper", paper + table({one: one for one in HEAD}, rows)) if rows else "")
+        + (fold("The table of the CQS paper", paper + table({one: one for one in HEAD}, rows)) if rows else "")
     )
 
 

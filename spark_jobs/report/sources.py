@@ -5,15 +5,15 @@ from __future__ import annotations
 
 from html import escape
 
-from spark_jobs.report.html import section
+from spark_jobs.report.html import fold
 from spark_jobs.views import CLIENTS, JOURNAL
 
 SOURCES = {JOURNAL: "in the journal", CLIENTS: "as the clients saw it"}
 
 
 def view_section(heading: str, view: str, content: str) -> str:
-    """Renders a section all of whose figures are of one view."""
-    return section(heading, f'<p class="source">{escape(SOURCES[view].capitalize())}.</p>{content}')
+    """Renders a folded section all of whose figures are of one view."""
+    return fold(heading, f'<p class="source">{escape(SOURCES[view].capitalize())}.</p>{content}')
 
 
 def folder_of(view: str, table: str) -> str:

@@ -8,7 +8,7 @@ from html import escape
 
 from spark_jobs.audit import Audit
 from spark_jobs.checks.findings import Kind
-from spark_jobs.report.html import number, section
+from spark_jobs.report.html import fold, number
 from spark_jobs.views import CLIENTS, JOURNAL
 
 _VIEWS = {
@@ -22,6 +22,10 @@ _UNANSWERED = (
 _DEFINITIONS = {
     "verdict": "Of this view alone.",
     "acknowledged": "Messages that a queue accepted.",
+    "others": "Messages that the audit follows although it has not counted their send.",
+    "ended": "Messages that were deleted, moved, expired or purged.",
+    "open": "Messages that have not ended, while nothing shows that they are gone.",
+    "undecided": "Messages that look lost or wrongly delivered, where the journal lacks events that may explain it.",
     "lost": "Acknowledged messages that are gone, or arrived with a changed body.",
     "loss rate ε": "Lost messages, divided by acknowledged ones.",
     "duplicates": "Deliveries of a message after its first.",
@@ -57,7 +61,7 @@ def render_summary(views: Mapping[str, Audit]) -> str:
     head = "".join(f'<th scope="col">{name}</th>' for name in views)
     table = f'<table class="summary"><thead><tr><td></td>{head}</tr></thead><tbody>{"".join(rows)}</tbody></table>'
     introduction = " ".join([*(_VIEWS[name] for name in views), *[_UNANSWERED] * (len(views) > 1)])
-    return section("Figures", f"<p>{escape(introduction)}</p>{table}")
+    return fold("Figures", f"<p>{escape(introduction)}</p>{table}")
 
 
 def _figures(name: str, view: Audit) -> dict[str, str]:
@@ -82,4 +86,9 @@ def _figures(name: str, view: Audit) -> dict[str, str]:
     if name == JOURNAL:
         figures["ended otherwise"] = number(totals.ended_otherwise)
         figures["in the store"] = number(view.store.stored) if view.store else "not read"
+    if statement := view.statement:  # The headline's counts.
+        figures |= {key: number(getattr(statement, key)) for key in ("ended", "open", "undecided", "duplicates")}
+        if statement.sent > totals.acknowledged:
+            figures["others"] = number(statement.sent - totals.acknowledged)
+        figures["lost"] = number(statement.lost) + " or more" * (verdict.lost is None)
     return figures

@@ -16,7 +16,7 @@ from spark_jobs.checks.accounts import Period
 from spark_jobs.checks.figures import HOUR_MS, PERCENTILES
 from spark_jobs.checks.findings import Kind, Totals
 from spark_jobs.checks.statement import DAY_MS, build_statement, format_minute
-from spark_jobs.checks.verdict import Verdict, decide_verdict
+from spark_jobs.checks.verdict import State, Verdict, decide_verdict, require_accounted_time
 from spark_jobs.common import files
 from spark_jobs.journal.coverage import Delays
 from spark_jobs.journal.integrity import check_integrity
@@ -56,8 +56,8 @@ def find_period(now: StateMetadata, delays: Delays) -> Period:
     return now.ledger.find_period(now.to_evidence(delays), now.began_ms, now.complete_ms, is_running=now.is_running)
 
 
-def publish(now: StateMetadata, output: str, delays: Delays, since_ms: int | None) -> Statement:
-    """Writes FIGURES and METRICS, each atomically, and returns their statement. Runs no Spark job."""
+def publish(now: StateMetadata, output: str, delays: Delays, since_ms: int | None) -> tuple[Verdict, Statement]:
+    """Writes FIGURES and METRICS, each atomically, and returns their verdict and statement. Runs no Spark job."""
     totals, integrity = now.figures["totals"], check_integrity(now.files, is_running=True)
     popped = totals["lost_to_single_delivery"]
     statement = build_statement(now.ledger, find_period(now, delays), now.to_evidence(delays), now.latest_ms, popped)
@@ -75,6 +75,7 @@ def publish(now: StateMetadata, output: str, delays: Delays, since_ms: int | Non
         statement.lost,
         is_running=now.is_running,
     )
+    verdict = require_accounted_time(verdict, statement.until_ms)
     if since_ms:
         scope = f"this verdict leaves out what was found before {format_minute(since_ms)} UTC (--since)"
         verdict = replace(verdict, reasons=(scope, *verdict.reasons))
@@ -93,7 +94,13 @@ def publish(now: StateMetadata, output: str, delays: Delays, since_ms: int | Non
     )
     files.write(f"{output}/{FIGURES}", msgspec.json.encode(figures))
     files.write(f"{output}/{METRICS}", _format_metrics(now, statement, verdict, integrity.bad).encode())
-    return statement
+    return verdict, statement
+
+
+def format_answer(verdict: Verdict, statement: Statement) -> str:
+    """Formats the lines that a running stream prints: the statement with the verdict, and why that is not "proven"."""
+    reasons = () if verdict.state is State.PROVEN else verdict.reasons
+    return "".join(f"audit: {line}\n" for line in (*reasons, f"{statement.text} Verdict: {verdict.state}."))
 
 
 def _format_metrics(now: StateMetadata, statement: Statement, verdict: Verdict, bad_lines: int) -> str:

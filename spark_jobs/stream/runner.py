@@ -38,7 +38,7 @@ from spark_jobs.stream.batch import Batch
 from spark_jobs.stream.checkpoint import VERSION, StateMetadata, list_batches
 from spark_jobs.stream.compaction import compact_hours
 from spark_jobs.stream.corrections import pair_new_copies
-from spark_jobs.stream.figures import publish
+from spark_jobs.stream.figures import format_answer, publish
 from spark_jobs.stream.migration import open_state
 from spark_jobs.stream.source import Listing, list_archive, list_directories
 from spark_jobs.stream.tables import TableChanges, create_tables
@@ -204,9 +204,9 @@ class Stream:
         files.remove(*(f"{output}/{name}" for name in (*old, "stage", INCOMING)))
 
     def _publish(self, now: StateMetadata) -> None:
-        text = publish(now, self._output, self._options.delays, self._options.since_ms).text
+        text = format_answer(*publish(now, self._output, self._options.delays, self._options.since_ms))
         if text != self._last_logged:
-            sys.stderr.write(f"audit: {text}\n")
+            sys.stderr.write(text)
         self._last_logged = text
 
 

@@ -206,3 +206,15 @@ async def test_a_report_begins_with_its_statement_and_only_a_streams_goes_out_of
             words = (await desk.get(path)).words
             assert LINE in words and ("out of date" in words) == (figures == "figures.json")
         assert LOST_ID in (await choose_column(desk, "violated", f"/reports/{name}")).words
+
+
+async def test_an_older_audits_proof_of_no_time_is_shown_as_unproven(desk, tmp_path):
+    now_ms = desk.bench.clock.now_ms()
+    statement = {"text": "No time is accounted for yet.", "from_ms": now_ms, "until_ms": 0, "judged_ms": now_ms}
+    publish(desk, tmp_path, statement=statement)
+    listing = await make_desk(about=About(reports=tmp_path))
+
+    async with listing.client:
+        for page in (await desk.get("/reports"), await listing.get("/reports")):
+            assert statement["text"] in page.words
+            assert PROVEN not in page.text and ">unproven<" in page.text

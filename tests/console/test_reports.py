@@ -231,3 +231,17 @@ async def test_a_file_that_is_too_large_is_not_read_for_the_list(empty: Desk, tm
         file.write(" " * READ_BYTES_MAX)
 
     assert "proven" not in (await empty.get("/reports")).words
+
+
+async def test_all_missing_messages_are_downloaded_however_many(empty: Desk, tmp_path: Path, monkeypatch) -> None:
+    write_report(found(), str(tmp_path / "nightly"), title="t", command="c")
+    address = "/reports/raw/nightly/missing.csv?download=1"
+    assert address not in (await empty.get("/reports/nightly/report.html")).text
+    content = "".join(f"id-{number},lost\n" for number in range(50_000))
+    (tmp_path / "nightly" / "missing.csv").write_text(content)
+    monkeypatch.setattr("cqs.admin.queries.reports.BYTES_MAX", len(content) // 2)
+
+    assert address in (await empty.get("/reports/nightly/report.html")).text
+    assert (await empty.get(address)).text == content
+    assert "id-7,lost" in (await empty.get("/reports/nightly/missing.csv")).words
+    assert (await empty.get("/reports/raw/..%2fsecret.txt?download=1")).status == 404

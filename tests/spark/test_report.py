@@ -9,14 +9,16 @@ from pathlib import Path
 
 import pytest
 
+from cqs.audit.statement import Statement, Status
 from spark_jobs.audit import ROWS_SHOWN
+from spark_jobs.checks.findings import Kind, Tally
 from spark_jobs.checks.reconcile import Reconciled
 from spark_jobs.report.comparison import NoFigures, read_figures
 from spark_jobs.report.groups import render_groups
 from spark_jobs.report.html import Series, bars, lines, number
 from spark_jobs.report.page import write_report
 from spark_jobs.report.times import fill_empty_spans, format_time
-from tests.spark.reports import HOSTILE, Tags, found, summary, words
+from tests.spark.reports import HOSTILE, Tags, found, summary, view, words
 from tests.spark.verdicts import tally
 
 
@@ -235,3 +237,25 @@ def test_rates_and_checks_without_findings_are_told(tmp_path: Path, has_gap: boo
     totals = json.loads((tmp_path / "report.json").read_text())["totals"]
     assert (totals["duplicate_rate"], totals["loss_rate"]) == (0.001, loss_rate)
     assert summary(page)["resurrected"] == ["0"]
+
+
+def test_counts_are_the_headlines_and_all_but_the_verdict_and_its_findings_is_folded(tmp_path: Path) -> None:
+    tallies = [Tally(Status.VIOLATION, Kind.LOST, 36), Tally(Status.UNDECIDED, Kind.LOST, 4)]
+    counts = {"ended": 950, "open": 10, "lost": 36, "undecided": 4}
+    statement = Statement(text="The headline.", from_ms=0, until_ms=0, **counts)
+    run = replace(view({"lost": 40, "duplicate": 2}, has_gap=True), tallies=tallies, statement=statement)
+    run = replace(run, verdict=replace(run.verdict, lost=36))
+
+    page = Path(write_report(run, str(tmp_path), title="t", command="c")).read_text()
+
+    assert {name: int(summary(page)[name][0]) for name in counts} == counts
+    unfolded = re.sub("<details.*?</details>", "", page)
+    assert "violation 36 undecided 4 in the journal" in words(unfolded)
+    assert '<a href="missing.csv" download="">missing.csv lists the 36 lost and 4 undecided messages<' in unfolded
+    assert re.findall("<h[23]>(.*?)<", unfolded) == ["Findings", "lost"]
+
+
+def test_a_report_without_a_loss_links_to_no_file(tmp_path: Path) -> None:
+    run = replace(found(), statement=Statement(text="The headline.", from_ms=0, until_ms=1, ended=1_000))
+
+    assert "missing.csv" not in Path(write_report(run, str(tmp_path), title="t", command="c")).read_text()

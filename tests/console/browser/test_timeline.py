@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from dataclasses import replace
 
 import msgspec
 import pytest
@@ -11,11 +12,13 @@ from playwright.sync_api import expect
 from spark_jobs.checks.findings import Kind
 from spark_jobs.report.findings import _examples
 from spark_jobs.report.html import STYLE
+from spark_jobs.report.page import _link_missing
 from spark_jobs.report.timeline import render_timeline
 from spark_jobs.stream.exporter import serve_figures
 from tests.console.browser.eye import DESK, NARROW
 from tests.console.browser.world import client
 from tests.sdk.server_process import ServerProcess
+from tests.spark.reports import found
 from tests.support.needs import needs
 from tests.support.statements import LOST_ID, build_month
 
@@ -40,7 +43,9 @@ def audited(tmp_path_factory):
             for path in (data.parent / "figures.json", reports / "report.json"):
                 path.write_bytes(msgspec.json.encode(figures))
             head = f'<!doctype html><html lang="en"><title>Audit</title><style>{STYLE}</style>'
-            (reports / "report.html").write_text(f"{head}<main>{render_timeline(month)}</main>")
+            link = _link_missing(replace(found(), statement=msgspec.structs.replace(month, lost=1)))
+            (reports / "report.html").write_text(f"{head}<main>{link}{render_timeline(month)}</main>")
+            (reports / "missing.csv").write_text("message_id\nlost-1\n")
             yield server.url
         finally:
             assert server.stop() == 0, server.log
@@ -93,6 +98,21 @@ def test_a_column_of_the_report_shows_its_messages(audited, look, size, theme):
     expect(frame.get_by_text(LOST_ID)).to_be_visible()
     assert frame.locator("html").evaluate("page => page.scrollWidth <= page.clientWidth")
     eye.picture(f"timeline-report-{theme}")
+
+
+@needs("chromium", "npm")
+def test_the_page_downloads_the_missing_messages_since_its_frame_may_not(audited, look, size, theme):
+    eye = look(size, theme, base=audited)
+    page = eye.open("/reports/report.html")
+    in_frame = page.frame_locator("iframe").locator(".download")
+    expect(in_frame).to_have_count(1)
+    expect(in_frame).to_be_hidden()
+    assert not eye.overflow()
+
+    with page.expect_download() as download:
+        page.get_by_role("link", name="Lost and undecided messages").click()
+
+    assert download.value.path().read_text() == "message_id\nlost-1\n"
 
 
 @needs("chromium", "npm")

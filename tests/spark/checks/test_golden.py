@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import csv
 import re
 from collections import Counter
 from pathlib import Path
@@ -161,3 +162,14 @@ def test_each_kind_has_examples_whose_times_are_dates(played: Played) -> None:
     assert set(details) == set(played.golden.planted)
     assert re.fullmatch(f"gone at {date}", details["resurrected"])
     assert re.fullmatch(f"hidden until {date}, then .+", details["hidden too short"])
+
+
+def test_the_file_of_missing_messages_has_each_once(played: Played) -> None:
+    with (played.output / "missing.csv").open() as file:
+        rows = list(csv.DictReader(file))
+
+    statement = played.audit.statement
+    assert statement is not None and statement.lost > 0
+    assert Counter(row["state"] for row in rows) == Counter(lost=statement.lost, undecided=statement.undecided)
+    assert len({(row["state"], row["address"]) for row in rows}) == len(rows)
+    assert all(row["message_id"] and row["queue"] for row in rows)

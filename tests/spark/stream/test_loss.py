@@ -10,7 +10,7 @@ from spark_jobs.journal.pruning import RETENTION_MS
 from tests.spark.stream.servers import DELAY_MS, HOUR_MS, Servers, ids, listed
 
 
-def test_losses_are_named_after_the_delay_and_nothing_else_is(spark, tmp_path):
+def test_losses_are_named_after_the_delay_and_nothing_else_is(spark, tmp_path, capsys):
     servers = Servers(spark, tmp_path)
     drained, deep, dead, fifo = map(servers.queue, ("drained", "deep", "dead", "payments.fifo"))
     pool = servers.pool("jobs")
@@ -36,9 +36,13 @@ def test_losses_are_named_after_the_delay_and_nothing_else_is(spark, tmp_path):
         servers.record(queue, oldest)
     [fresh] = servers.send(drained, 1)
     early = servers.read(DELAY_MS // 2)
+    assert 'cqs_audit_verdict{state="unproven"} 1' in (tmp_path / "out" / "cqs_audit.prom").read_text()
     found = servers.read(DELAY_MS)
 
-    assert (early["lost"], early["totals"]["lost"], early["verdict"]["state"]) == ([], 0, "proven")
+    printed = capsys.readouterr().err
+    assert "No time is accounted for yet. 8 ended, 310 open, 0 lost. Verdict: unproven.\n" in printed
+    assert printed.endswith("5 lost. Verdict: violated.\n")
+    assert (early["lost"], early["totals"]["lost"], early["verdict"]["state"]) == ([], 0, "unproven")
     assert listed(found) == ids(unseen, held, moved, last, passed)
     assert {row["queue"]: row["lost"] for row in found["queues"] if row["lost"]} == {
         **{"drained": 2, "dead": 1, "payments.fifo": 1, "deep": 1}
