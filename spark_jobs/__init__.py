@@ -9,6 +9,7 @@
     proof, replay/      load, then audit it           stores/     reads SQLite and Cassandra
     workload            what load to generate         report/     the HTML report
     cli, bundle         `cqs audit`                   common/     Spark set-up, arguments, errors
+    frames              DataFrames for users
 
 Both audits compact the journal into a table of events, and judge it with one job (`checks/judging.py`). They run
 on one machine or, with `spark-submit`, on a cluster.

@@ -17,7 +17,7 @@ from pyspark.sql import DataFrame, SparkSession
 from spark_jobs.audit import Audit, Rules, audit
 from spark_jobs.checks.window import Window
 from spark_jobs.common.errors import JobError
-from spark_jobs.common.session import settings_for_size
+from spark_jobs.common.session import fitting_cluster, is_submitted, settings_for_size
 from spark_jobs.journal.archive import connect, describe_unreadable, find_first_hour_ms, has_journal_files, is_archive
 from spark_jobs.journal.integrity import GapKind
 from spark_jobs.journal.pruning import EVERYTHING, TimeRange
@@ -31,15 +31,25 @@ def audit_archives(
 ) -> Audit:
     """Audits journal folders, any of which may be an archive. With a window, it waits for the uploads and first reads
     only the recent hours (`spark_jobs.journal.recent`). Raises JobError."""
+
+    def audit_fitted(rules: Rules) -> Audit:
+        if not is_submitted() or stored is not None:  # A store may be large, however small the journal is.
+            return audit(spark, folders, output, rules, stored)
+        reach = rules.window.reach if rules.window else EVERYTHING
+        listed = list_journal(folders, reach)
+        with fitting_cluster(spark, sum(entry.size for entry in listed if entry.modified_ms >= reach.files_from_ms)):
+            return audit(spark, folders, output, rules)
+
     if not (urls := list(filter(is_archive, folders))):
-        return audit(spark, folders, output, rules, stored)
+        return audit_fitted(rules)
 
     def audit_hours(rules: Rules) -> Audit:
         reach = rules.window.reach if rules.window else EVERYTHING
-        for name, value in settings_for_size(sum(entry.size for entry in list_journal(folders, reach))).items():
-            if spark.conf.isModifiable(name):
-                spark.conf.set(name, value)
-        return audit(spark, folders, output, replace(rules, is_excerpt=reach.from_ms > 0), stored)
+        if not is_submitted():
+            for name, value in settings_for_size(sum(entry.size for entry in list_journal(folders, reach))).items():
+                if spark.conf.isModifiable(name):
+                    spark.conf.set(name, value)
+        return audit_fitted(replace(rules, is_excerpt=reach.from_ms > 0))
 
     if window := rules.window:
         from_ms = min(_await_window(url, window) for url in urls) - window.skew_ms

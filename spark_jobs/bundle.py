@@ -13,6 +13,8 @@ from spark_jobs.common.failures import report_failure
 from spark_jobs.common.workers import NEEDED, NEEDED_BY_REPLAY, write_archive
 
 _LAUNCHER = "import sys\n\nfrom spark_jobs.cli import main\n\nsys.exit(main(sys.argv[1:]))\n"
+FLOORS = {"pyarrow": ">=10.0.1"}
+_PACKAGES = (*NEEDED, *NEEDED_BY_REPLAY)
 
 
 def main(given: Sequence[str], prog: str) -> int:
@@ -27,7 +29,7 @@ def main(given: Sequence[str], prog: str) -> int:
         folder.mkdir(parents=True, exist_ok=True)
         write_archive(archive)
         launcher.write_text(_LAUNCHER)
-        needs.write_text("".join(f"{name}\n" for name in (*NEEDED, *NEEDED_BY_REPLAY)))
+        needs.write_text("".join(f"{name}{FLOORS.get(name, '')}\n" for name in _PACKAGES))
     except OSError as error:
         return report_failure(f"{error.filename or folder} can't be written: {error.strerror}.")
     sys.stderr.write(
@@ -45,5 +47,6 @@ def _find_foreign(archive: Path, launcher: Path, needs: Path) -> Path | None:
         return launcher
     if archive.exists() and not (launcher.exists() and zipfile.is_zipfile(archive)):
         return archive
-    listed = set(needs.read_text(errors="replace").split()) if needs.exists() else set()
-    return needs if listed and not (launcher.exists() and listed <= {*NEEDED, *NEEDED_BY_REPLAY}) else None
+    lines = needs.read_text(errors="replace").split() if needs.exists() else []
+    listed = {line.partition(">=")[0] if line.startswith(tuple(FLOORS)) else line for line in lines}
+    return needs if listed and not (launcher.exists() and listed <= set(_PACKAGES)) else None

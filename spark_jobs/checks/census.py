@@ -107,7 +107,7 @@ class Censuses:
                         self._added += 1
                         self._unsorted.add(shard)
                         self._reads.pop(shard, None)
-            yield batch.filter(pc.invert(is_census)) if is_census.true_count else batch
+            yield batch.filter(pc.invert(is_census)) if pc.any(is_census).as_py() else batch
 
     def forget_until(self, address: str) -> None:
         """Drops the censuses that cover nothing above this address, whenever their number has doubled."""

@@ -70,8 +70,8 @@ def judge_batches(
     if the rows are to keep their steps."""
     censuses = Censuses(evidence)
     for steps in _align(censuses.take_from(batches)):
-        ends = pc.run_end_encode(steps["address"]).run_ends.to_numpy()
-        offsets = np.concatenate([[0], ends])
+        is_last = pc.not_equal(steps["address"][:-1], steps["address"][1:]).to_numpy(zero_copy_only=False)
+        offsets = np.concatenate([[0], np.flatnonzero(is_last) + 1, [len(steps)]])
         is_plain, plain = select_plain(steps, offsets[:-1], evidence.settled_ms)
         rest = steps.filter(np.repeat(~is_plain, np.diff(offsets)))
         values = zip(*(column.to_numpy(zero_copy_only=False).tolist() for column in rest.columns), strict=True)
@@ -83,7 +83,8 @@ def judge_batches(
         if "steps" in schema.names:
             kind = schema.field("steps").type
             names = [field.name for field in kind.value_type]
-            of_plain.append(pa.ListArray.from_arrays(offsets, steps.select(names).to_struct_array()).filter(is_plain))
+            structs = pa.StructArray.from_arrays([steps[name] for name in names], names)
+            of_plain.append(pa.ListArray.from_arrays(offsets, structs).filter(pa.array(is_plain)))
             get_fields = attrgetter(*names)
             of_rest.append(pa.array([list(map(get_fields, own)) for own in histories], kind))
         yield from (pa.RecordBatch.from_arrays(columns, schema=schema) for columns in (of_plain, of_rest))

@@ -1,5 +1,5 @@
-"""The Spark session of a job. Under `spark-submit` the cluster's settings apply; otherwise a job runs on this machine,
-with few resources."""
+"""The Spark session of a job. Under `spark-submit` the cluster's settings apply, and a small job fills in what they
+leave unset. Otherwise a job runs on this machine, with few resources."""
 
 from __future__ import annotations
 
@@ -80,6 +80,10 @@ QUICK_BYTES_MAX = 40_000_000
 PARTITION_BYTES = 4_000_000
 """Compressed journal bytes (a few 100,000 lines) per shuffle partition: some 50 MB in a task."""
 STEPS_A_PARTITION = 300_000
+SMALL_STEPS_MAX = 100_000
+"""From so many events on, a stream's batch is spread over its cluster."""
+_SMALL_AT_RUN_TIME = [name for name in SMALL if name.startswith("spark.sql.") and "artifact" not in name]
+_FOR_ONE_PARTITION = ("spark.sql.adaptive.enabled", "spark.sql.autoBroadcastJoinThreshold")
 
 
 def settings_for(folders: Sequence[str], since_s: float = 0.0) -> dict[str, str]:
@@ -101,10 +105,38 @@ def settings_for_size(held: int) -> dict[str, str]:
     return LARGE | quick | {PARTITIONS: str(max(4, held // PARTITION_BYTES))}
 
 
+def choose_small_settings(spark: SparkSession) -> dict[str, str]:
+    """Returns those of the SMALL settings that a running session can change, and that its owner has not set. A session
+    with its own number of partitions keeps what spares it the shuffles of so many."""
+    unset = [name for name in _SMALL_AT_RUN_TIME if spark.conf.get(name, None) is None]
+    return {name: SMALL[name] for name in unset if PARTITIONS in unset or name not in _FOR_ONE_PARTITION}
+
+
+@contextmanager
+def fitting_cluster(spark: SparkSession, held: int) -> Iterator[None]:
+    """Applies `choose_small_settings` within the block, if so many bytes of journal files are few."""
+    small = choose_small_settings(spark) if held < SMALL_BYTES_MAX else {}
+    for name, value in small.items():
+        spark.conf.set(name, value)
+    try:
+        yield
+    finally:
+        with suppress(Py4JError, ConnectionError):  # If the JVM is gone, the original error matters more.
+            for name in small:
+                spark.conf.unset(name)
+
+
 def fit_session(batch: SparkSession, job: SparkSession, steps: int | None) -> None:
     """Sizes the session of a streaming audit's batch for `steps` events, or for an unknown number if that is None. The
     batch gets the job's settings, in place of those that Spark has kept from the stream's first start. If the job has
-    the SMALL settings and the events are many, it gets the LARGE ones."""
+    the SMALL settings and the events are many, it gets the LARGE ones. Under `spark-submit`, few events get those of
+    `choose_small_settings`."""
+    if is_submitted():
+        small = choose_small_settings(job) if steps is not None and steps < SMALL_STEPS_MAX else {}
+        for name in _SMALL_AT_RUN_TIME:
+            value = small.get(name, job.conf.get(name, None))
+            batch.conf.unset(name) if value is None else batch.conf.set(name, value)
+        return
     partitions = int(job.conf.get(PARTITIONS) or 1)
     needed = 2 if steps is None else steps // STEPS_A_PARTITION + 1
     for name in SMALL | LARGE:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 import sys
 import time
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cache, reduce
 from itertools import islice
@@ -98,6 +98,24 @@ def compact(
     return Compacted(events, bad, summaries, failed)
 
 
+def read_files(spark: SparkSession, paths: Sequence[str], keep: Callable[[DataFrame], DataFrame]) -> Compacted:
+    """Reads these files like `compact`, but writes no table and changes no setting. `keep` gets decoded rows, and
+    returns a copy of them, so that no file is read twice."""
+
+    def list_summaries() -> list[FileSummary]:
+        return _parse_summaries(rows.where(event_in(SUMMARY)).select("event", "reason").collect())
+
+    rows, failed = keep(_decode_in_executors(spark, paths)), dict[str, Exception]()
+    summaries = list_summaries()
+    if left := sorted(set(paths) - {file.path for file in summaries}):
+        contents = _fetch(left, failed)
+        while some := list(islice(contents, _DRIVER_FILES)):
+            rows = rows.union(keep(_decode(local_frame(spark, some, "path string, content binary"))))
+        summaries = list_summaries()
+    events = _drop_repeats(rows.where(f"NOT {event_in(SUMMARY, BAD)}"), summaries, ())
+    return Compacted(events, rows.where(event_in(BAD)).selectExpr("path", "reason AS text"), summaries, failed)
+
+
 def summarize_files(spark: SparkSession, paths: Sequence[str]) -> list[FileSummary]:
     """Returns the summaries of those files that the executors can read, and writes nothing."""
     summaries = _decode_in_executors(spark, paths).where(event_in(SUMMARY))
@@ -126,13 +144,17 @@ def _decode_in_executors(spark: SparkSession, paths: Sequence[str], table: Path 
 
     def read(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         rows = decode_files(_fetch((direct[place] for batch in batches for place in batch["id"].to_pylist()), {}))
-        return (note.select(_NOTE.names) for note in write_events(rows, table)) if table else rows
+        return map(_select_note, write_events(rows, table)) if table else rows
 
     parts = [spark.range(len(direct), numPartitions=tasks).mapInArrow(read, to_spark(_NOTE if table else EVENTS))]
     if there := sorted(filter(files.exists, of_hadoop)):
         reader = spark.read.format("binaryFile").options(ignoreCorruptFiles=True, ignoreMissingFiles=True)
         parts.append(_decode(reader.load(list(map(escape_glob, there))).select("path", "content")))
     return reduce(lambda one, other: other.unionByName(one, allowMissingColumns=True), parts)
+
+
+def _select_note(rows: pa.RecordBatch) -> pa.RecordBatch:
+    return pa.RecordBatch.from_arrays([rows[name] for name in _NOTE.names], schema=_NOTE)
 
 
 def _decode(contents: DataFrame) -> DataFrame:

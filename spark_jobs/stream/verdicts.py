@@ -15,9 +15,10 @@ from spark_jobs.stream.tables import SCHEMAS, TableChanges, name_partition
 
 def sum_windows(windows: pa.Table, by: Sequence[str]) -> pa.Table:
     """Adds up rows of WINDOWS, and leaves out those that come to nothing."""
-    sums = windows.group_by(by, use_threads=False).aggregate([(name, "sum") for name in COUNTS])
+    sums = windows.group_by(list(by)).aggregate([(name, "sum") for name in COUNTS])
     sums = sums.rename_columns([name.removesuffix("_sum") for name in sums.column_names])
-    return sums.filter(sum(abs(sums[name].to_numpy()) for name in COUNTS) > 0)
+    sums = sums.filter(sum(abs(sums[name].to_numpy()) for name in COUNTS) > 0)
+    return sums.sort_by([(name, "ascending") for name in by])
 
 
 def write_verdicts(tables: TableChanges, changes: pa.Table, partitions: Iterable[str], period: Period) -> None:
@@ -26,7 +27,7 @@ def write_verdicts(tables: TableChanges, changes: pa.Table, partitions: Iterable
     changed = {name_partition(hour * HOUR_MS): hour for hour in set(hours.tolist())}
     for partition in changed.keys() | partitions:
         old = parquet.read_batches(f"{tables.output}/verdicts/{partition}", *WINDOWS.names)
-        parts = [pa.table(batch).select(WINDOWS.names).cast(WINDOWS) for batch in old]
+        parts = [pa.Table.from_batches([batch]).select(WINDOWS.names).cast(WINDOWS) for batch in old]
         windows = sum_windows(pa.concat_tables([*parts, changes.filter(hours == changed.get(partition, -1))]), WINDOW)
         if len(windows):
             parquet.write_table(f"{tables.new}/verdicts/{partition}", _judge(windows, period))

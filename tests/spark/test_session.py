@@ -11,13 +11,23 @@ import pyspark
 import pytest
 from pyspark import java_gateway
 
-from spark_jobs import cli
+from spark_jobs import archive_audit, cli
+from spark_jobs.audit import Rules
 from spark_jobs.common.errors import JobError
-from spark_jobs.common.session import NO_CONNECT, start_session
+from spark_jobs.common.session import (
+    NO_CONNECT,
+    PARTITIONS,
+    SMALL,
+    SMALL_BYTES_MAX,
+    SMALL_STEPS_MAX,
+    fit_session,
+    start_session,
+)
 from tests.support.needs import needs
 from tests.unit.sources import ROOT
 
 HOME = Path(pyspark.__file__).parent
+CODEGEN = "spark.sql.codegen.wholeStage"
 
 
 def test_pyspark_has_the_private_parts_that_the_jobs_use():
@@ -63,3 +73,43 @@ def test_a_driver_that_is_started_as_yarn_does_keeps_its_master(tmp_path):
     done = subprocess.run(words, env=environ, cwd=tmp_path, capture_output=True, text=True, timeout=100)
 
     assert "master local[1]\n" in done.stdout, done.stdout + done.stderr
+
+
+@pytest.fixture
+def submitted(spark, monkeypatch):
+    """A session under `spark-submit`, whose owner has set one of the settings for small jobs."""
+    monkeypatch.setenv("SPARK_ENV_LOADED", "1")
+    session = spark.newSession()
+    for name in SMALL:
+        if name.startswith("spark.sql.") and "artifact" not in name:
+            session.conf.unset(name)
+    session.conf.set(CODEGEN, "true")
+    return session
+
+
+def read_settings(session):
+    return [session.conf.get(name, None) for name in (PARTITIONS, "spark.sql.adaptive.enabled", CODEGEN)]
+
+
+def test_only_a_small_submitted_audit_without_a_store_fills_in_the_settings(submitted, tmp_path, monkeypatch):
+    monkeypatch.setattr(archive_audit, "audit", lambda spark, *_: read_settings(spark))
+
+    def audit(size, stored=None):
+        with (tmp_path / "a.jsonl.gz").open("wb") as file:
+            file.truncate(size)
+        return archive_audit.audit_archives(submitted, [str(tmp_path)], "", Rules(), stored)
+
+    assert audit(100) == ["1", "false", "true"]
+    assert audit(SMALL_BYTES_MAX) == audit(100, stored=object()) == [None, None, "true"]
+    submitted.conf.set(PARTITIONS, "500")
+    assert audit(100) == ["500", None, "true"]
+
+
+def test_a_submitted_stream_gives_large_batches_the_settings_of_its_cluster(submitted):
+    batch, seen = submitted.newSession(), []
+
+    for steps in (100, SMALL_STEPS_MAX, 100, None):
+        fit_session(batch, submitted, steps)
+        seen.append(read_settings(batch))
+
+    assert seen == [["1", "false", "true"], [None, None, "true"]] * 2

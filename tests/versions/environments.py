@@ -26,6 +26,12 @@ def pin_floors():
     return pins
 
 
+def find_floor(name):
+    """Returns the lowest version of a package that the extra `spark` allows."""
+    (found,) = (one for one in map(Requirement, _PROJECT["optional-dependencies"]["spark"]) if one.name == name)
+    return next(bound.version for bound in found.specifier if bound.operator == ">=")
+
+
 def install_image_python(folder):
     """Installs the image's version of Python from conda-forge, and returns the interpreter."""
     (version,) = set(re.findall(r"(?m)^FROM python:([\d.]+)", (ROOT / "deploy/compose/Dockerfile").read_text()))
