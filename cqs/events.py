@@ -267,6 +267,11 @@ class Line(Head, frozen=True, gc=False, omit_defaults=True, kw_only=True):
     other_copy: str = ""
     """deleted: no consumer did it. The message was discarded for this copy, which another attempt has stored.
     deduplicated: that copy's event, which names the discarded one."""
+    store: str = ""
+    """alive: the id of this server's store (`cqs.audit.inventory.derive_store_id`)."""
+    inventory: str = ""
+    """alive: which queues that store has, as a `cqs.audit.inventory.Inventory`. One precedes a server's first
+    `counted_ms`."""
 
 
 _SHARED = {field.name for field in msgspec.structs.fields(Head)}

@@ -27,6 +27,7 @@ from cqs.api.access_check import read_engine
 from cqs.api.admission import Admission
 from cqs.api.http.server import HttpServer
 from cqs.api.http.site import Mounts, Site
+from cqs.audit.inventory import derive_store_id
 from cqs.auth.key_ring import KeyRing
 from cqs.changes.copier import ChangeCopier
 from cqs.changes.log import FOLDER, Actor, Via
@@ -451,6 +452,8 @@ async def _serve_store(process: _Process, backend: Backend, pair: _Pair | None =
             auth.key_ring,
             sealing,
         )
+        if journal is not None:
+            journal.store = derive_store_id(await store.secret())
         runs = RunRecorder(store, engine.cluster, journal, backends.describe_node(config)[0])
         await runs.begin()
         if journal is not None:

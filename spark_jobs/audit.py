@@ -23,7 +23,7 @@ from pyspark.sql import functions as F
 from cqs.audit.faults import merge_faults
 from cqs.audit.statement import Statement
 from cqs.events import EventName
-from spark_jobs.checks import accounts, deliveries, publishes
+from spark_jobs.checks import accounts, census, deliveries, publishes
 from spark_jobs.checks.accounts import Period
 from spark_jobs.checks.evidence import ALWAYS_STORED_MS, LOGGED_LATE_MS, MISSING_NODE, Doubt, Evidence, list_doubts
 from spark_jobs.checks.fairness import count_turns
@@ -39,7 +39,7 @@ from spark_jobs.checks.publishes import Publishes
 from spark_jobs.checks.queues import CALL_COUNTS
 from spark_jobs.checks.reconcile import Reconciled, count_reconciled
 from spark_jobs.checks.retries import pair_copies
-from spark_jobs.checks.statement import Ledger, build_statement
+from spark_jobs.checks.statement import Ledger, build_statement, describe_unseen
 from spark_jobs.checks.tables import POOL_TABLES, ROWS_SHOWN, Tables
 from spark_jobs.checks.verdict import Verdict, decide_verdict, describe_unended, require_accounted_time
 from spark_jobs.checks.window import Window, format_utc, is_within
@@ -47,7 +47,7 @@ from spark_jobs.common import files
 from spark_jobs.common.staging import TIME_MS_MAX, is_small, materialize, union_all, write_parquet
 from spark_jobs.journal.archive import is_archive
 from spark_jobs.journal.census_progress import CensusProgress
-from spark_jobs.journal.coverage import ARCHIVE_DELAY_MS, DELAY_MS, Coverage, Delays, advance
+from spark_jobs.journal.coverage import ARCHIVE_DELAY_MS, DELAY_MS, LEADING, Coverage, Delays, advance
 from spark_jobs.journal.integrity import NEVER_MS, Integrity, find_last_stop_ms
 from spark_jobs.journal.reader import Journal, read_journal
 from spark_jobs.journal.renaming import rename_journal
@@ -167,15 +167,21 @@ def _cover_running_servers(journal: Journal, folders: Sequence[str], rules: Rule
     return live if is_live and not (rules.window or rules.is_drained) else None
 
 
+def _find_began_ms(journal: Journal) -> int:
+    return Coverage(files=list(journal.summaries), gaps=journal.integrity.gaps).began_ms
+
+
 def _gather_evidence(journal: Journal, rules: Rules, *, has_store: bool) -> Evidence:
     window = rules.window
     seen = window.classify_gaps(journal.integrity) if window else journal.integrity  # An open file is no kill.
     until_ms = window.until_ms if window else journal.ended_ms
+    progress = CensusProgress().add(journal.summaries, until_ms)
     return Evidence(
-        began_ms=journal.began_ms,
+        began_ms=_find_began_ms(journal) if progress.marks else journal.began_ms,
         dropped_ms=journal.ended_ms - ALWAYS_STORED_MS if rules.dropped_ms is None else rules.dropped_ms,
         recorded_ms=window.until_ms if window else NEVER_MS,
-        counted_ms=CensusProgress().add(journal.summaries, until_ms).find_counted_ms(until_ms),
+        counted_ms=progress.find_counted_ms(until_ms),
+        stores=progress.describe_stores(journal.summaries, until_ms),
         read_ms=window.needed_ms + 1 if window else journal.ended_ms,
         skew_ms=rules.skew_ms,
         has_store=has_store,
@@ -192,7 +198,8 @@ def _judge(
 ) -> tuple[Judged, dict[str, int] | None]:
     """Returns the messages, and the signs of a missing node if they were looked for."""
     events = union_all(journal.events, journal.publishes) if journal.publishes else journal.events
-    steps, signs = select_steps(events).selectExpr("*", "true AS is_new"), dict[str, int]()
+    steps = census.add_listed(select_steps(events), journal.summaries, evidence).selectExpr("*", "true AS is_new")
+    signs: dict[str, int] = {}
     if any(file.retried_ms for file in journal.summaries):
         steps = union_all(steps, pair_copies(journal.events.selectExpr("*", "true AS is_new"), stage))
     if stored is not None:
@@ -217,6 +224,14 @@ def _select_sent(messages: DataFrame, window: Window | None, other: str = "false
     return messages.where(f"{is_within(window, f'coalesce(sent_ms, {sent_at_ms()})')} OR {other}")
 
 
+def _was_listed(window: Window | None) -> str:
+    """Returns the SQL condition that a message without a recorded send was stored when the window began."""
+    if window is None:
+        return "false"
+    was_there = f"coalesce(least(ended_ms, missing_ms), {NEVER_MS}) >= {window.since_ms}"
+    return f"is_followed AND NOT is_known AND {sent_at_ms()} < {window.since_ms} AND {was_there}"
+
+
 def _audit_journal(
     journal: Journal, output: str, rules: Rules, stored: DataFrame | None, live: Coverage | None
 ) -> Audit:
@@ -230,7 +245,8 @@ def _audit_journal(
     if "has_senders" in judged.features:
         found = union_all(found, deliveries.find_resends(messages).where(is_within(window)))
     found = write_parquet(accounts.select_findings(found), f"{output}/findings").drop("time", "window_start")
-    windows = materialize(accounts.count_windows(sent, found), f"{output}/stage/windows")
+    followed = _select_sent(messages, window, _was_listed(window))
+    windows = materialize(accounts.count_windows(followed, found), f"{output}/stage/windows")
     has_pools = "has_pool" in judged.features
     tables = Tables(
         sent,
@@ -248,7 +264,8 @@ def _audit_journal(
     of_ledger = {
         "windows": accounts.add_windows(windows, by=["window_ms"]),
         "tallies": accounts.count_causes(found),
-        "examples": accounts.choose_examples(sent, found),
+        "examples": accounts.choose_examples(followed, found),
+        **({} if has_store or rules.is_drained else {"sightings": accounts.choose_sightings(followed)}),
     }
     totals, rows = tables.collect(**_count_doubts(journal, messages, found, rules), **of_ledger)
     ledger = Ledger().add({name: rows.pop(name) for name in of_ledger}, _find_latest_ms(journal, window, live))
@@ -297,6 +314,11 @@ def _conclude(
         if window
         else journal.integrity
     )
+    if evidence.has_census and not integrity.pruned:  # A census stands for the days that were deleted.
+        later = [
+            gap for gap in integrity.gaps if gap.kind not in LEADING or (gap.until_ms or NEVER_MS) > evidence.began_ms
+        ]
+        integrity = replace(integrity, gaps=later)
     latest_ms, is_running = _find_latest_ms(journal, window, live), live is not None
     complete_ms = (
         live.complete_ms
@@ -307,13 +329,15 @@ def _conclude(
         evidence, window.since_ms if window else evidence.began_ms, complete_ms, is_running=is_running
     )
     waiting = 0 if rules.is_drained else totals.of(Kind.NOT_RECEIVED)
-    unended = () if evidence.has_store or evidence.is_live else describe_unended(totals, waiting)
+    is_watched = evidence.has_store or evidence.is_live or (evidence.has_census and not rules.is_drained)
+    unended = describe_unseen(period) if is_watched else describe_unended(totals, waiting)
     verdict = decide_verdict(
         totals,
         integrity,
         ledger.tallies,
         ledger.count("lost"),
         is_running=is_running,
+        followed=ledger.count("sent"),
         unended=unended,
         publishes=published,
     )

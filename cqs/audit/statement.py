@@ -46,7 +46,8 @@ class Counts(msgspec.Struct, frozen=True, kw_only=True):
     """Counts what became of some messages. Each one that was `sent` is `ended`, `open`, `lost` or `undecided`."""
 
     sent: int = 0
-    """Acknowledged messages, and those that were seen after a fault had cut their send short."""
+    """Acknowledged messages, and those without a recorded send that a census listed, or that were seen after a
+    fault."""
     ended: int = 0
     open: int = 0
     lost: int = 0
@@ -100,6 +101,15 @@ class Example(msgspec.Struct, frozen=True, kw_only=True):
         return self.status is Status.VIOLATION and self.kind in ("lost", "not received", "corrupted")
 
 
+class Sighting(msgspec.Struct, frozen=True, kw_only=True):
+    """Says until when all open messages of a queue that one incarnation reported are known to have existed."""
+
+    account: str
+    queue: str
+    incarnation: str
+    seen_ms: int
+
+
 class Statement(Counts, frozen=True, kw_only=True):
     """Holds the audit's answer: until when every message is accounted for, and how."""
 
@@ -116,3 +126,5 @@ class Statement(Counts, frozen=True, kw_only=True):
     incidents: tuple[Incident, ...] = ()
     examples: tuple[Example, ...] = ()
     """A limited number of findings, worst first. The table `findings` has them all."""
+    unseen: tuple[Sighting, ...] = ()
+    """A limited number of the queues whose open messages lack recent evidence, those seen longest ago first."""

@@ -66,6 +66,8 @@ class Journal:
         self.node = node_name(rules.node)
         self.run = ""
         """The id of the server's run, once it has one."""
+        self.store = ""
+        """The id of the server's store, once that is open."""
         self._sample_every, self.is_sampled = rules.sample_every, rules.sample_every > 1
         self.file_age_ms = rules.file_age_ms
         self._arrivals: dict[int, int] = {}
@@ -302,6 +304,10 @@ class Journal:
         """Records what the store holds of this shard (`cqs.audit.census`)."""
         self._put_fields(EventName.ALIVE, shard, census=text)
 
+    def record_inventory(self, text: str) -> None:
+        """Records which queues the store has (`cqs.audit.inventory`)."""
+        self._put_fields(EventName.ALIVE, inventory=text)
+
     def record_counted(self, counted_ms: int) -> None:
         """Records until when all queues have been counted (`cqs.events.Line.counted_ms`)."""
         self._put_fields(EventName.ALIVE, counted_ms=counted_ms)
@@ -319,7 +325,9 @@ class Journal:
 
     def _put_alive(self, runs: str = "") -> None:
         self.flush_empty_receives()
-        self._put_fields(EventName.ALIVE, run=self.run, runs=runs)
+        self._put_fields(
+            EventName.ALIVE, _NO_QUEUE, run=self.run, runs=runs, **({"store": self.store} if self.store else {})
+        )
 
     def record_batch(self, first_id: str, size: int, all_ids: str = "") -> None:
         """Records that `size` messages came in one call. Their sends can't show that, since concurrent calls are

@@ -11,6 +11,9 @@ A round has limits of its own for each kind of shard, so neither a backlog nor m
 A standalone node learns of sends from its journal. In a cluster, the node that maintains the caches counts, and learns
 of sends from the marks that all nodes store. Since a mark may fail, it also reads a few idle shards in each round.
 
+Whoever begins to count first records which queues the store has (`cqs.audit.inventory`), since a restore or an empty
+volume may have taken some. Each day lists all addresses again, so that the journal of earlier days may be deleted.
+
 With several data centres nothing is counted: a message that one has acknowledged may be missing in the other for any
 length of time. Nor is it for a sampled journal, which can prove no loss.
 """
@@ -24,6 +27,7 @@ from itertools import islice
 import structlog
 
 from cqs import ids
+from cqs.audit.inventory import build_inventories, encode_inventory
 from cqs.events import NOTHING_COUNTED_MS
 from cqs.journal.journal import Journal
 from cqs.node.oldest import PAUSE_FACTOR, PERIOD_MS
@@ -46,8 +50,9 @@ AFTER_GAP_S = 45.0
 """Where clocks may differ, a census is repeated after this time, so that it is later than a gap by every clock."""
 RETRY_S = 900.0
 """A failure is reported for so long, unless its shard is counted before."""
-_ROUND = "round"
-"""The subject of a round's failure, which the looks between two rounds must not clear."""
+_DAY_MS = 86_400_000
+_ROUND, _INVENTORY = "round", "inventory"
+"""The subjects of a round's failures, which the looks between two rounds must not clear."""
 _log = structlog.get_logger("cqs.journal")
 
 
@@ -71,6 +76,8 @@ class CensusRecorder:
         self._dropped = journal.dropped
         self._nodes: set[str] = set()
         self._after_gap_s = float("inf")
+        self._has_inventory = False
+        self._day = 0
         self._round = 0
         self._problem = ""
 
@@ -99,6 +106,7 @@ class CensusRecorder:
         if not self._is_counting:
             self._journal.take_sent_to()
             report_success(_ROUND)
+            report_success(_INVENTORY)
             for storage_id in self._shards:
                 report_success(storage_id)
             self._shards, self._unseen, self._watched_ms = {}, {}, 0
@@ -146,6 +154,9 @@ class CensusRecorder:
         began_ms = await read_earliest_ms(self._engine)
         await self._watch_sends()
         self._idle_ms = began_ms
+        if not self._has_inventory:
+            await self._take_inventory(began_ms)
+        self._relist_daily()
         for census in self._shards.values():
             rounds = census.repeat_bytes * len(self._shards) / REPEAT_BYTES
             if self._round - census.repeated_round > rounds and not census.is_in_pass:
@@ -156,7 +167,31 @@ class CensusRecorder:
         for kind in (small, unseen, large):
             await self._count_all(kind, may_go_on=kind is large)
         counted_ms = min([began_ms, *(census.counted_ms for census in self._shards.values())])
-        return 0 if self._unseen or self._journal.dropped != self._dropped else counted_ms
+        is_complete = self._has_inventory and not self._unseen and self._journal.dropped == self._dropped
+        return counted_ms if is_complete else 0
+
+    async def _take_inventory(self, read_ms: int) -> None:
+        """Records the store's queues. If one can't be read, it records nothing, and the next round tries again."""
+        store = self._engine.store
+        try:
+            names, queues = await store.list_names(), await store.queues()
+            for key in set(names).difference(queue.key for queue in queues):  # It was just deleted, or is damaged.
+                queues += filter(None, [await store.find(key)])
+        except Exception as error:
+            self._problem = report_failure(error, _INVENTORY, retry_s=RETRY_S)
+            return
+        report_success(_INVENTORY)
+        shapes = {queue.uid: (queue.generation, queue.shard_count) for queue in queues}
+        for inventory in build_inventories(read_ms, shapes):
+            self._journal.record_inventory(encode_inventory(inventory))
+            await self._engine.clock.sleep(0)
+        self._has_inventory = True
+
+    def _relist_daily(self) -> None:
+        day = self._engine.clock.now_ms() // _DAY_MS
+        for census in self._shards.values() if day != self._day else ():
+            census.forget_records(are_dropped=False)
+        self._day = day
 
     async def _watch_sends(self) -> None:
         """Adds the shards that were sent to since the last round, or all if that is unknown. Raises
@@ -171,6 +206,7 @@ class CensusRecorder:
         sent_ms = ids.ms_of(engine.addresses.next()) + find_skew_ms(engine)  # Addresses may be ahead of the clock.
         if not self._watched_ms:
             self._plan_repeat()
+            self._has_inventory = False
             shards = registry.list_shards()
             self._unseen = dict.fromkeys(shard.storage_id for shard in shards)
             sent_to += [shard for shard in shards if shard in activity or shard.storage_id in self._shards]
@@ -218,6 +254,8 @@ class CensusRecorder:
         census, shard, count = self._follow(storage_id), self._engine.registry.of_storage(storage_id), 0
         try:
             count = await census.take_turn(shard) if shard else 0
+            if shard is None:
+                await census.check_queue()
             report_success(storage_id)
             is_done = shard is None or census.is_idle
         except Exception as error:

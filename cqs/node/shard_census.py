@@ -60,6 +60,7 @@ class ShardCensus:
         self._engine, self._journal = engine, journal
         self._last, self._pass = _Pass(), _Pass()
         self._repeats = 0
+        self._shard: Queue | None = None
         self.counted_ms = 0
         """Every message that left the shard before this time is shown gone."""
         self.sent_ms = 0
@@ -102,13 +103,14 @@ class ShardCensus:
     async def take_turn(self, shard: Queue) -> int:
         """Reads and records the next part of the shard, and returns how many messages it read. Raises StoreUnavailable
         or OutcomeUnknown, and has then recorded nothing."""
-        engine, now = self._engine, self._pass
+        engine, now, self._shard = self._engine, self._pass, shard
         read_ms = await read_earliest_ms(engine)
         engine.addresses.raise_above(ids.first_at(read_ms))  # No later send is covered if the clock is set back.
         if not self.is_in_pass:
             now.began_ms, now.end = read_ms, _find_end(engine, read_ms)
         addresses, read_to = await self._read(shard, now.position, end := now.end)
         if await find_generation(engine.store, shard) is None:
+            await self.check_queue()
             return len(addresses)
         parts = list(split_range(now.position, read_to, addresses))
         if read_to < end and len(parts) > 1:
@@ -121,6 +123,15 @@ class ShardCensus:
             self._last, self._pass = now, _Pass()
             self.counted_ms = now.began_ms if now.is_whole else 0
         return len(addresses)
+
+    async def check_queue(self) -> None:
+        """Records that the queue holds nothing if the store no longer has it. Unlike a census, that record leaves open
+        whether it was deleted. Raises StoreUnavailable."""
+        if shard := self._shard:
+            read_ms = await read_earliest_ms(self._engine)
+            present = await self._engine.store.find(shard.key)
+            if present is None or present.uid != shard.uid:
+                self._journal.oldest(shard, read_ms)
 
     async def _read(self, shard: Queue, start: int, end: int) -> tuple[list[int], int]:
         """Returns a turn's addresses, and the address below which there are no others. A FIFO message whose send had an

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as F
 
-from cqs.audit.statement import WINDOW_MS, Counts, Example, Status, WindowVerdict
+from cqs.audit.statement import WINDOW_MS, Counts, Example, Sighting, Status, WindowVerdict
 from spark_jobs.checks.evidence import Doubt
 from spark_jobs.checks.figures import DUPLICATES, add_up
 from spark_jobs.checks.findings import FINDINGS, LOSSES, kind_in
@@ -25,6 +25,7 @@ WINDOWS = to_arrow({"account": str, "queue": str} | dict.fromkeys(("uid", "windo
 IS_NOTABLE = f"status NOT IN ('{Status.OPEN}', '{Status.ALLOWED}')"
 """The SQL condition that a finding is a violation, may be one, or is explained by a fault."""
 EXAMPLES_A_STATUS = 250
+SIGHTINGS_A_SERVER = 20
 _WINDOW_START = f"{timestamp_of('window_ms')} AS window_start"
 
 
@@ -39,7 +40,8 @@ class Period:
     """Whether no more events are expected for the period's last window."""
     gaps: Sequence[Doubt]
     judged_ms: int = 0
-    """As in `cqs.audit.statement.Statement`."""
+    unseen: Sequence[Sighting] = ()
+    """`judged_ms` and `unseen` are as in `cqs.audit.statement.Statement`."""
 
     def judge(self, from_ms: int, wrong: int, undecided: int, length_ms: int = WINDOW_MS) -> WindowVerdict:
         """Returns the verdict of a window with so many losses or violations, and undecided messages."""
@@ -94,6 +96,17 @@ def choose_examples(messages: DataFrame, found: DataFrame) -> DataFrame:
     rows = rows.where(f"place <= 200 AND (place <= 20 OR status = '{Status.VIOLATION}')")
     rows = rows.selectExpr("*", "row_number() OVER (PARTITION BY status ORDER BY window_ms DESC, address) AS rank")
     return rows.where(f"rank <= {EXAMPLES_A_STATUS}").select(*Example.__struct_fields__).fillna("").fillna(0)
+
+
+def choose_sightings(messages: DataFrame, *others: DataFrame) -> DataFrame:
+    """Returns, as rows of a `Sighting`, the queues of each incarnation whose open messages were not seen for longest.
+    `others` are further rows to choose from."""
+    rows = union_all(messages.where("state = 'open'").select(*Sighting.__struct_fields__), *others)
+    rows = aggregate(rows.fillna(""), ["incarnation", "account", "queue"], "min(seen_ms) AS seen_ms")
+    rows = rows.selectExpr(
+        "*", "row_number() OVER (PARTITION BY incarnation ORDER BY seen_ms, account, queue) AS place"
+    )
+    return rows.where(f"place <= {SIGHTINGS_A_SERVER}").drop("place")
 
 
 def select_verdicts(windows: DataFrame, period: Period) -> DataFrame:

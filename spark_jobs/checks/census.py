@@ -8,6 +8,9 @@ messages, and the driver never sees it:
 
 The streaming audit keeps the two steps with the message, and needs a census only until its time is settled. The step
 COUNTED has the digest of the list that named the message, by which a later census counts it without a list.
+
+A list may name messages that were sent before the journal began, or in a gap. Each of those gets a step LISTED before
+the shuffle, which stands for its send.
 """
 
 from __future__ import annotations
@@ -17,6 +20,7 @@ from collections import defaultdict, deque
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import partial
 from operator import attrgetter, itemgetter
 
 import pyarrow as pa
@@ -28,15 +32,28 @@ from cqs.audit.census import MINUTE_MS, Census, decode_census
 from cqs.events import EventName, Found
 from spark_jobs.checks.evidence import WRITE_MS_MAX, Evidence
 from spark_jobs.checks.history import find_stored_ms, parse_address_ms
-from spark_jobs.common.staging import is_small, partition_by, union_all
-from spark_jobs.journal.integrity import NEVER_MS
-from spark_jobs.journal.tables import CENSUS, COUNTED, MISSING, SOURCE_ENDED, STORED, Step, event_in, sent_at_ms
+from spark_jobs.checks.stores import Shard
+from spark_jobs.common.staging import is_small, partition_by, to_spark, union_all
+from spark_jobs.journal.integrity import NEVER_MS, FileSummary
+from spark_jobs.journal.tables import (
+    CENSUS,
+    COUNTED,
+    LISTED,
+    MISSING,
+    SOURCE_ENDED,
+    STORED,
+    Step,
+    event_in,
+    sent_at_ms,
+    to_arrow,
+)
 
 IS_CENSUS = event_in(CENSUS)
 _BUCKETS_MIN = 32
 _PLACE = ("address", "account", "queue", "uid", "generation", "shard", "is_pool")
-_Shard = tuple[int, int, int]
-"""The uid of a queue, its generation, and the number of a shard."""
+_OF_A_LIST = ("account", "queue", "uid", "generation", "shard", "incarnation")
+_LISTED = pa.schema(map(to_arrow(Step).field, (*_OF_A_LIST, "event", "at_ms", "md5", "address")))
+_ROWS_A_BATCH = 20_000
 
 
 def sort_steps(steps: DataFrame, fields: Sequence[str], *, has_census: bool) -> DataFrame:
@@ -59,6 +76,37 @@ def sort_steps(steps: DataFrame, fields: Sequence[str], *, has_census: bool) -> 
     )
     dealt = union_all(own.selectExpr("*", f"{second} AS second"), censuses)
     return dealt.repartition(dealt["second"] % count).drop("second").sortWithinPartitions("address")
+
+
+def add_listed(steps: DataFrame, files: Iterable[FileSummary], evidence: Evidence) -> DataFrame:
+    """Adds the steps LISTED to the steps of these files. It costs no job if no list can name an unknown message."""
+    spans = ((file.incarnation, *file.listed) for file in files if file.listed)
+    if not any(evidence.may_lack_sends(writer, first_ms, last_ms + MINUTE_MS) for writer, first_ms, last_ms in spans):
+        return steps
+    censuses = steps.where(IS_CENSUS).select(*_OF_A_LIST, "at_ms", "census")
+    return union_all(steps, censuses.mapInArrow(partial(list_unsent, evidence=evidence), to_spark(_LISTED)))
+
+
+def list_unsent(batches: Iterable[pa.RecordBatch], evidence: Evidence) -> Iterator[pa.RecordBatch]:
+    """Yields a step LISTED for each address in these censuses whose send the journal may lack. Left out are a list that
+    repeats an earlier one, and what happened before the journals of all servers begin."""
+    first_ms: dict[str, int] = {}
+    reach_ms = evidence.window.reach.from_ms if evidence.window else 0
+    steps: list[tuple[object, ...]] = []
+    for row in (row for batch in batches for row in batch.to_pylist()):
+        writer, place = row["incarnation"], [row[name] for name in _OF_A_LIST]
+        with suppress(ValueError):  # The file's checksum shows a text that was changed.
+            census = decode_census(row["census"])
+            for minute in census.minutes if row["at_ms"] >= evidence.began_ms else ():
+                is_new = minute.packed and census.read_ms < first_ms.get(minute.digest, NEVER_MS)
+                if is_new and evidence.may_lack_sends(writer, minute.from_ms, minute.from_ms + MINUTE_MS):
+                    addresses = [one for one in minute.list_addresses() or () if ids.ms_of(one) >= reach_ms]
+                    steps += [(*place, LISTED, census.read_ms, minute.digest, one) for one in ids.texts_of(addresses)]
+                    first_ms[minute.digest] = census.read_ms
+        if len(steps) >= _ROWS_A_BATCH:
+            yield pa.RecordBatch.from_struct_array(pa.array(steps, pa.struct(_LISTED)))
+            steps = []
+    yield pa.RecordBatch.from_struct_array(pa.array(steps, pa.struct(_LISTED)))
 
 
 def select_unsettled(steps: DataFrame, evidence: Evidence) -> DataFrame:
@@ -88,11 +136,11 @@ class Censuses:
 
     def __init__(self, evidence: Evidence) -> None:
         self._evidence = evidence
-        self._records: dict[_Shard, deque[_Record]] = defaultdict(deque)
-        self._unsorted: set[_Shard] = set()
+        self._records: dict[Shard, deque[_Record]] = defaultdict(deque)
+        self._unsorted: set[Shard] = set()
         self._kept = self._added = 0
         self._minute_ms = 0
-        self._reads: dict[_Shard, tuple[_Parts, int]] = {}
+        self._reads: dict[Shard, tuple[_Parts, int]] = {}
         """The results of `_read_minute` for that minute."""
 
     def take_from(self, batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
@@ -149,7 +197,7 @@ class Censuses:
             *[new._replace(event=MISSING, at_ms=gone_ms)] * (gone_ms < known_gone_ms),
         ]
 
-    def _find_reads(self, shard: _Shard, address: str, stored_ms: int) -> _Parts:
+    def _find_reads(self, shard: Shard, address: str, stored_ms: int) -> _Parts:
         from_ms = parse_address_ms(address) // MINUTE_MS * MINUTE_MS
         if from_ms != self._minute_ms:
             self._minute_ms, self._reads = from_ms, {}

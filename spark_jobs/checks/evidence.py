@@ -9,12 +9,13 @@ A finding rests on the events of some period, and only a gap in that period can 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Literal, NamedTuple
 
 from cqs.audit.faults import Fault, Redelivery
 from cqs.audit.statement import Status
 from spark_jobs.checks.findings import Kind
+from spark_jobs.checks.stores import Stores
 from spark_jobs.checks.window import Window
 from spark_jobs.journal.integrity import CHANGED, NEVER_MS, FileSummary, Gap, GapKind
 from spark_jobs.journal.pruning import RETENTION_MS
@@ -75,6 +76,7 @@ class Evidence:
     """Servers record what the store holds or lacks. Only records made until this time count."""
     counted_ms: int = NEVER_MS
     """Those records show every message that left the store before this time, if the servers take censuses."""
+    stores: Stores = field(default_factory=Stores)
     read_ms: int = NEVER_MS
     """When the store was read, or the queues were drained."""
     skew_ms: int = 0
@@ -85,6 +87,10 @@ class Evidence:
     window: Window | None = None
     doubts: Sequence[Doubt] = ()
     faults: Sequence[Fault] = ()
+
+    @property
+    def has_census(self) -> bool:
+        return self.counted_ms < NEVER_MS
 
     def judge(self, kind: Kind, since_ms: int, found_ms: int, delivery: Redelivery | None = None) -> Judgement:
         """Judges an apparent violation that rests on the events between both times. Faults explain only deliveries.
@@ -106,6 +112,16 @@ class Evidence:
         gaps = (doubt for doubt in self.doubts if doubt.kind in _GAPS)
         is_known = self.began_ms <= sent_ms and self.forgotten_ms < sent_ms
         return is_known and any(self._touches(gap, sent_ms, sent_ms) for gap in gaps)
+
+    def find_began_ms(self, incarnation: str) -> int:
+        """Returns since when the journal has the sends to that incarnation's store."""
+        return max(self.began_ms, self.stores.find_began_ms(incarnation))
+
+    def may_lack_sends(self, incarnation: str, from_ms: int, until_ms: int) -> bool:
+        """Returns whether a message of that incarnation's store from between these times may have no recorded send."""
+        gaps = (doubt for doubt in self.doubts if doubt.kind in _GAPS)
+        is_older = from_ms < self.find_began_ms(incarnation) + self.skew_ms
+        return is_older or any(self._touches(gap, from_ms, until_ms) for gap in gaps)
 
     def list_boundaries(self) -> list[int]:
         """Lists the times across which a later record of the oldest message can't stand for an earlier one."""

@@ -24,6 +24,7 @@ from spark_jobs.journal.tables import (
     CHANGES,
     COUNTED,
     ENDS,
+    LISTED,
     RECEIVES,
     SENDS,
     SOURCE_ENDED,
@@ -109,7 +110,7 @@ class Message(msgspec.Struct, kw_only=True, gc=False):
     """When a record first showed that it had left the store, unless it was consumed or moved."""
     stored_md5: str | None = None
     is_followed: bool = False
-    """Whether the message must end or stay in the store: it is known, or was seen after a fault cut its send short."""
+    """Whether the message must end or stay in the store: it is known, or was seen without a recorded send."""
     is_heard: bool = False
     """Whether an event is known to have changed the message. It is not enough that the store holds it, that a write of
     it had an unknown outcome, or that a response named its id."""
@@ -124,6 +125,10 @@ class Message(msgspec.Struct, kw_only=True, gc=False):
     """Whether the message's history is final, so that no further step is expected."""
     is_second_copy: bool = False
     """Whether it was delivered after the message of another attempt at its send."""
+    incarnation: str = ""
+    """The journal that first reported it, which tells its store."""
+    seen_ms: int | None = None
+    """When an open message was last known to exist."""
     redeliveries: list[Repeat] = []
     findings: list[Finding] = []
     timeline: list[TimelineStep] = []
@@ -149,7 +154,7 @@ def parse_address_ms(address: str) -> int:
 
 def is_sighting(step: Step) -> bool:
     """Returns whether the step shows that its message existed at that time."""
-    return step.event in RECEIVES or step.event == COUNTED or step.outcome == Found.STORED
+    return step.event in RECEIVES or step.event in (COUNTED, LISTED) or step.outcome == Found.STORED
 
 
 def find_stored_ms(steps: Sequence[Step]) -> int | None:
@@ -196,8 +201,13 @@ class History:
             message.account, message.queue = self.queue.account or "", self.queue.queue or ""
         self._compare_checksums()
         message.is_followed = message.is_known
+        message.incarnation = next((step.incarnation for step in self.steps if step.incarnation), "")
+        self.is_older = self.address_ms < evidence.find_began_ms(message.incarnation)
+        """Whether it was sent before the journal of its store begins."""
         if not message.is_known and (self.adds or evidence.has_gap(self.address_ms)):
             self._follow_unsent()
+        elif not message.is_known and self.select(LISTED):
+            message.is_followed = message.is_heard = True
 
     def select(self, event: str) -> list[Step]:
         """Returns its steps of that kind."""

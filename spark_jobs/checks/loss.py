@@ -1,11 +1,12 @@
 """The rule for loss.
 
-The audit follows a message from its acknowledged send. If a fault cut its send short, it follows it once it is seen,
-and the copy of a move also once its source is gone.
+The audit follows a message from its acknowledged send, or from the first census that lists it. If a fault cut its send
+short, it follows it once it is seen, and the copy of a move also once its source is gone.
 
 1. A message has **ended** if a consumer deleted it, or if it was moved.
-2. It is **gone** once a record shows that the store lacks it: a census, a server that missed it, or the age of its
-   queue's oldest message. The audit's own read of the store shows that too. Until it ends or is gone, it is **open**.
+2. It is **gone** once a record shows that the store lacks it: a census, an inventory without its queue, a server that
+   missed it, or the age of its queue's oldest message. The audit's own read of the store shows that too. Until it ends
+   or is gone, it is **open**.
 3. A purge or an expiry has ended it, unless it was gone before that began.
 4. So has an intent, a write that was to end it and left no event, unless the store still held it afterwards.
 5. Any other message that is gone is **lost**. It is **undecided** instead if the journal has a gap between its last
@@ -40,7 +41,7 @@ from spark_jobs.checks.findings import Finding, Kind
 from spark_jobs.checks.history import History, find_stored_ms
 from spark_jobs.checks.queues import QueueFacts
 from spark_jobs.journal.integrity import NEVER_MS
-from spark_jobs.journal.tables import COUNTED, MISSING, Step
+from spark_jobs.journal.tables import COUNTED, LISTED, MISSING, Step
 
 UNANSWERED = "its pop reached nobody"
 UNKNOWN_POP = "the delete of its pop had an unknown outcome"
@@ -99,7 +100,8 @@ def _is_last_copy(history: History) -> bool:
 
 
 def _find_missing_ms(history: History, evidence: Evidence) -> int | None:
-    """Returns when a record first showed the message gone. The age of the oldest message covers recorded sends only."""
+    """Returns when a record first showed the message gone. The age of the oldest message covers only messages that were
+    reported as sent or listed."""
     stored_ms = history.sends[0].at_ms if history.sends else find_stored_ms(history.steps) or history.address_ms
     times = [step.at_ms for step in history.select(MISSING)]
     if history.handovers and not history.sightings:
@@ -112,9 +114,13 @@ def _find_missing_ms(history: History, evidence: Evidence) -> int | None:
             if step.outcome == Found.ABSENT and step.at_ms > since_ms
         ]
     times = [at_ms for at_ms in times if stored_ms <= at_ms <= evidence.recorded_ms]
-    queue = history.queue if history.sends else QueueFacts()
+    queue = history.queue if history.sends or history.select(LISTED) else QueueFacts()
     passed_ms = queue.find_missing_ms(max(stored_ms + evidence.skew_ms, history.address_ms), evidence)
-    return min(filter(None, [*times, passed_ms]), default=None)
+    message, dropped_ms = history.message, None
+    if message.is_followed:
+        shard = message.uid, message.generation, message.shard
+        dropped_ms = evidence.stores.find_missing_ms(message.incarnation, shard, stored_ms + evidence.skew_ms)
+    return min(filter(None, [*times, passed_ms, dropped_ms]), default=None)
 
 
 def _find_end(history: History, evidence: Evidence, *, is_absent: bool) -> tuple[str, int | None]:
@@ -180,7 +186,9 @@ def _list_intents(history: History, evidence: Evidence) -> list[Step]:
 def _outlives(history: History, write_ms: int, evidence: Evidence) -> bool:
     """Returns whether the store held the message when a write of that time could no longer take effect."""
     reads = (
-        step for step in history.steps if step.event in (COUNTED, EventName.FROM_STORE) or step.outcome == Found.STORED
+        step
+        for step in history.steps
+        if step.event in (COUNTED, LISTED, EventName.FROM_STORE) or step.outcome == Found.STORED
     )
     return any(step.time_ms > write_ms + WRITE_MS_MAX + evidence.skew_ms for step in reads)
 

@@ -31,7 +31,7 @@ from spark_jobs.checks.plain import select_plain
 from spark_jobs.checks.queues import QueueFacts
 from spark_jobs.checks.strays import find_damage, find_unsent
 from spark_jobs.checks.window import restrict_finding
-from spark_jobs.journal.tables import COUNTED, Step, to_arrow
+from spark_jobs.journal.tables import COUNTED, LISTED, SENDS, Step, to_arrow
 
 RULES = (check_deliveries, find_loss, find_damage, find_unsent)
 _STEPS = to_arrow(Step)
@@ -53,6 +53,8 @@ def judge_message(steps: Iterable[Step], queues: Mapping[int, QueueFacts], evide
     elif message.is_followed:
         has_ended = message.fate or message.is_missing or any(one.kind is Kind.LOST_TO_POP for one in found)
         message.state = "ended" if has_ended else "open"
+        if not has_ended:
+            message.seen_ms = max([message.sent_ms or history.address_ms, *(one.time_ms for one in history.sightings)])
     if found and (window := evidence.window):
         is_active = any(step.at_ms in window for step in (*history.changes, *history.select(EventName.GIVEN_BACK)))
         restricted = (restrict_finding(one, window, history.address_ms, is_active=is_active) for one in found)
@@ -92,7 +94,11 @@ def judge_batches(
 
 
 def _add_census(steps: list[Step], censuses: Censuses) -> list[Step]:
-    """Returns the steps of a message with what the censuses say of it. A new count replaces the last one."""
+    """Returns the steps of a message with what the censuses say of it. A new count replaces the last one, and
+    only the first list stands for a send."""
+    if listed := [step for step in steps if step.event == LISTED]:
+        steps = [step for step in steps if step.event != LISTED]
+        steps += [] if any(step.event in SENDS for step in steps) else [min(listed, key=attrgetter("at_ms"))]
     news = censuses.look_up(steps)
     if any(step.event == COUNTED for step in news):
         steps = [step for step in steps if step.event != COUNTED]

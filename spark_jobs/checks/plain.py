@@ -46,7 +46,7 @@ def select_plain(steps: pa.RecordBatch, starts: Any, settled_ms: int) -> tuple[A
     is_plain &= pc.equal(steps["md5"].take(sent), steps["md5"].take(received)).to_numpy(zero_copy_only=False)
 
     sent, received, deleted = sent[is_plain], received[is_plain], deleted[is_plain]
-    columns = {name: steps[name].take(sent) for name in (*FROM_SEND, "address", "visible_ms", "is_pool")}
+    columns = {name: steps[name].take(sent) for name in (*FROM_SEND, "address", "visible_ms", "is_pool", "incarnation")}
     last_ms, zones = fold(np.maximum, np.maximum(at_ms, received_ms))[is_plain], columns["tenant"]
     columns |= {
         "tenant": pc.if_else(columns["is_pool"], pc.list_element(pc.split_pattern(zones, "/"), 0), zones),

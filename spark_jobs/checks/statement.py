@@ -10,9 +10,9 @@ from typing import Any
 
 import msgspec
 
-from cqs.audit.statement import WINDOW_MS, Example, Incident, Statement, Status, Window
-from cqs.util.plural import plural
-from spark_jobs.checks.accounts import COUNTS, EXAMPLES_A_STATUS, Period
+from cqs.audit.statement import WINDOW_MS, Example, Incident, Sighting, Statement, Status, Window
+from cqs.util.plural import counted, plural
+from spark_jobs.checks.accounts import COUNTS, EXAMPLES_A_STATUS, SIGHTINGS_A_SERVER, Period
 from spark_jobs.checks.evidence import Evidence
 from spark_jobs.checks.figures import HOUR_MS
 from spark_jobs.checks.findings import LOSSES, Kind, Tally
@@ -21,9 +21,12 @@ from spark_jobs.checks.window import format_utc
 DAY_MS = 24 * HOUR_MS
 SHOWN_MS = 30 * DAY_MS
 INCIDENTS_MAX = 200
-_CAUSES_NAMED = 2
+_CAUSES_NAMED, _QUEUES_NAMED = 2, 5
 _CENSUS_LAG_MS = 900_000
 """The answer says so if the census is further behind."""
+RECENT_MS = 300_000
+"""An open message needs evidence of this age at most: an event, or a round of its store's census. A large backlog takes
+many rounds, but its count may not be over a day behind."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,11 +38,12 @@ class Ledger:
     """Counts by the start of their window or, after a day, their hour. Those at 0 are too old to be shown."""
     tallies: list[Tally] = field(default_factory=list)
     examples: list[Example] = field(default_factory=list)
+    sightings: list[Sighting] = field(default_factory=list)
 
     def add(self, rows: Mapping[str, list[dict[str, Any]]], latest_ms: int) -> Ledger:
         """Returns the ledger with these results added. The rows under `windows` and `tallies` are changes of counts.
-        The rows under `examples` replace the examples of the messages under `judged`. Pending tallies and open examples
-        are always replaced."""
+        The rows under `examples` replace the examples of the messages under `judged`. Pending tallies, open examples
+        and `sightings` are always replaced."""
         tallies: dict[tuple[object, ...], Tally] = {}
         settled = [one for one in self.tallies if one.status is not Status.PENDING]
         for one in (*settled, *msgspec.convert(rows["tallies"], list[Tally])):
@@ -55,6 +59,7 @@ class Ledger:
             _add_windows([*self.windows.items(), *((row["window_ms"], row) for row in rows["windows"])], latest_ms),
             [one for one in tallies.values() if one.count > 0],
             [one for status in Status for one in [e for e in examples if e.status is status][:EXAMPLES_A_STATUS]],
+            msgspec.convert(rows.get("sightings", []), list[Sighting]),
         )
 
     def count(self, name: str) -> int:
@@ -69,9 +74,18 @@ class Ledger:
         judged_ms = min([complete_ms, *pending])
         waiting = [window_ms for window_ms, counts in self.windows.items() if counts["open"]]
         waiting += [complete_ms // WINDOW_MS * WINDOW_MS] * is_running  # Or the next send would set the time back.
+        unseen = []
         if waiting and not (evidence.has_store or evidence.is_drained):
             complete_ms = min(complete_ms, max(min(waiting), min(evidence.recorded_ms, evidence.counted_ms)))
-        return Period(from_ms, min(complete_ms, judged_ms), not (is_running or pending), gaps, judged_ms)
+            for one in self.sightings:
+                round_ms, counted_ms = evidence.stores.find_census(one.incarnation, one.seen_ms)
+                seen_ms = max(one.seen_ms, counted_ms)
+                complete_ms = min(complete_ms, seen_ms)
+                if max(seen_ms, round_ms) < judged_ms - RECENT_MS or seen_ms < judged_ms - DAY_MS:
+                    unseen.append(msgspec.structs.replace(one, seen_ms=seen_ms))
+        unseen.sort(key=lambda one: (one.seen_ms, one.account, one.queue))
+        is_final = not (is_running or pending or unseen)
+        return Period(from_ms, min(complete_ms, judged_ms), is_final, gaps, judged_ms, unseen[:SIGHTINGS_A_SERVER])
 
 
 def _measure_window(from_ms: int, latest_ms: int) -> int:
@@ -107,7 +121,10 @@ def build_statement(ledger: Ledger, period: Period, evidence: Evidence, latest_m
             windows.append(Window(from_ms=from_ms, until_ms=from_ms + length_ms, verdict=verdict, **counts))
     until_ms = period.until_ms if period.until_ms > period.from_ms else 0
     sentences = list(_describe(ledger, gaps, until_ms, popped))
-    if period.judged_ms - max(period.until_ms, period.from_ms, evidence.counted_ms) > _CENSUS_LAG_MS:
+    if period.unseen:
+        since = format_minute(period.unseen[0].seen_ms)
+        sentences.append(f"No census has shown the open messages of {_count_queues(period)} since {since}.")
+    elif period.judged_ms - max(period.until_ms, period.from_ms, evidence.counted_ms) > _CENSUS_LAG_MS:
         sentences.append(f"The census is behind: the events are judged until {format_minute(period.judged_ms)}.")
     return Statement(
         text=" ".join(sentences),
@@ -117,8 +134,22 @@ def build_statement(ledger: Ledger, period: Period, evidence: Evidence, latest_m
         windows=tuple(windows),
         incidents=tuple(incidents),
         examples=tuple(ledger.examples),
+        unseen=tuple(period.unseen),
         **{name: ledger.count(name) for name in COUNTS},
     )
+
+
+def describe_unseen(period: Period) -> tuple[str, ...]:
+    """Names the queues whose open messages lack recent evidence, in a sentence. There is none without such a queue."""
+    names = list(dict.fromkeys(f"{one.account}/{one.queue}" for one in period.unseen))
+    named = ", ".join(names[:_QUEUES_NAMED]) + ", …" * (len(names) > _QUEUES_NAMED)
+    text = f"no census shows whether the open messages of {_count_queues(period)} are waiting or lost ({named})"
+    return (f"{text}: run a batch audit against the store",) if names else ()
+
+
+def _count_queues(period: Period) -> str:
+    count = len({(one.account, one.queue) for one in period.unseen})
+    return "at least " * (len(period.unseen) == SIGHTINGS_A_SERVER) + counted(count, "queue")
 
 
 def _describe(ledger: Ledger, gaps: Sequence[Incident], until_ms: int, popped: int) -> Iterable[str]:

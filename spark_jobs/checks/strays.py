@@ -5,7 +5,8 @@ those that nobody sent. A message without a recorded send is unexpected, unless:
     deduplicated    a later send was answered as its duplicate, so it was sent. If it is nowhere, that response
                     promised a message that does not exist (never stored). It is lost if a copy was discarded for it
     in a gap        its address, a time-ordered id, shows that it was sent while events went missing
-    older           its address shows that it was sent before the journal began
+    older           its address shows that it was sent before the journal began. That leaves no doubt if servers take a
+                    census, from which the audit follows what was there
 """
 
 from __future__ import annotations
@@ -37,11 +38,12 @@ def find_unsent(history: History, evidence: Evidence) -> Iterator[Finding]:
     """Yields a finding for each sign of the message, such as a delivery or a stored row, that no recorded send
     explains."""
     message, answers = history.message, history.select(EventName.DEDUPLICATED)
-    is_older, is_forgotten = history.address_ms < evidence.began_ms, history.address_ms <= evidence.forgotten_ms
+    is_older, is_forgotten = history.is_older, history.address_ms <= evidence.forgotten_ms
 
     def note(kind: Kind, at_ms: int | None, detail: str = "", *, may_be_older: bool = True) -> Finding:
         if may_be_older and (is_older or is_forgotten):
             is_harmless = evidence.is_live and not evidence.window and (is_older or kind is not Kind.UNEXPECTED)
+            is_harmless |= is_older and evidence.has_census
             return history.note(Kind.OLDER, at_ms, Status.ALLOWED if is_harmless else Status.UNDECIDED, detail)
         judged = evidence.judge(kind, history.address_ms, at_ms or history.address_ms)
         if judged.status is Status.UNDECIDED and message.is_followed and not message.is_known:
@@ -49,9 +51,10 @@ def find_unsent(history: History, evidence: Evidence) -> Iterator[Finding]:
         return history.note(kind, at_ms, Status.OPEN if kind is Kind.NOT_RECEIVED else judged, detail)
 
     if not (message.is_known or history.doubts or answers):
+        is_expected = is_older or evidence.has_gap(history.address_ms)
         if message.deliveries:
             yield note(Kind.UNEXPECTED, message.first_received_ms)
-        elif message.is_stored and not message.is_heard:
+        elif message.is_stored and not (history.changes or (message.is_followed and is_expected)):
             yield note(Kind.ORPHAN, None)
     if answers and not (message.is_known or message.deliveries or message.fate or message.is_stored):
         may_wait = history.doubts and not (evidence.is_drained or evidence.has_store)

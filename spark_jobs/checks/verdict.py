@@ -1,7 +1,7 @@
 """Decides an audit's verdict from its findings about single messages, and words the reasons. It runs no Spark job.
 
     violated    a finding is a violation (`spark_jobs.checks.evidence`)
-    unproven    none is, but one is undecided, or events are missing or sampled
+    unproven    none is, but one is undecided, events are missing or sampled, or open messages lack recent evidence
     proven      every acknowledged message has ended or is open, and no guarantee was broken
 
 A finding is undecided if something that the journal lacks may explain it. A message is open if it has not ended and
@@ -148,7 +148,7 @@ def _describe_publishes(publishes: Publishes | None) -> tuple[str, ...]:
     return counts, *drops
 
 
-def _list_doubts(totals: Totals, integrity: Integrity) -> tuple[str, ...]:
+def _list_doubts(totals: Totals, integrity: Integrity, followed: int = 0) -> tuple[str, ...]:
     """Lists the reasons why nothing can be proven, whatever was found."""
     doubts: list[str] = []
     if integrity.gaps:
@@ -164,7 +164,7 @@ def _list_doubts(totals: Totals, integrity: Integrity) -> tuple[str, ...]:
     if totals.too_old:
         subject = counted(totals.too_old, "message is", "messages are")
         doubts.append(f"{subject} older than --retention: name a longer one, to read more")
-    if totals.acknowledged == 0:
+    if not (totals.acknowledged or followed):
         doubts.append("there is nothing to audit: no message was sent")
     return tuple(doubts)
 
@@ -222,19 +222,21 @@ def decide_verdict(
     lost: int,
     *,
     is_running: bool = False,
+    followed: int = 0,
     unended: Sequence[str] = (),
     publishes: Publishes | None = None,
 ) -> Verdict:
     """Decides the verdict from `tallies`, the counts of findings, and the number of `lost` messages. If the servers are
     running, pending findings lie after the time that the verdict covers. `unended` are sentences that give further
-    doubts."""
+    doubts. `followed` counts the messages that were sent or listed."""
     of = {status: [one for one in tallies if one.status is status] for status in Status}
     gone = [one for one in of[Status.VIOLATION] if one.kind in (Kind.LOST, Kind.NOT_RECEIVED)]
     changed = sum(one.count for one in of[Status.VIOLATION] if one.kind is Kind.CORRUPTED)
     wrong = _describe_tallies((one for one in of[Status.VIOLATION] if one not in gone), totals, publishes)
     wrong += [describe_loss(lost - changed, changed)] if gone else []
     crashes = [] if of[Status.UNDECIDED] else [gap for gap in integrity.gaps if gap.is_crash]
-    doubts = [*_list_doubts(totals, replace(integrity, gaps=[gap for gap in integrity.gaps if gap not in crashes]))]
+    integrity_left = replace(integrity, gaps=[gap for gap in integrity.gaps if gap not in crashes])
+    doubts = [*_list_doubts(totals, integrity_left, followed)]
     doubts += [*_describe_tallies(of[Status.UNDECIDED], totals, publishes), *unended]
     notes = [*_describe_lost_to_pops(totals), *_describe_publishes(publishes)]
     if crashes:

@@ -16,6 +16,7 @@ Every gap gets an end, except that of a server which is on record as running:
 
     a server whose run is recorded     when the record says that it ended
     one that the record has lost       when no journal has named it for UNNAMED_MS_MAX, as after a restore
+    one whose store was replaced       when a server began on the new store
     another that falls silent          a delay after its last line
     a file that shows no time          a delay after the stream noticed it
 """
@@ -67,6 +68,8 @@ AHEAD_MS_MAX = 60_000
 """How far a server's clock may be ahead of the audit's, besides the skew that is allowed for."""
 UNNAMED_MS_MAX = 1_500_000
 """In this time every journal names each running server twice (`cqs.node.runs.REPEAT_S`)."""
+LEADING = GapKind.MISSING, GapKind.NO_PREDECESSOR
+"""The kinds of gaps that a journal begins with if its first files were removed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,7 +131,7 @@ class Coverage:
         """Returns when the journal begins. If its first files were removed, that is when every server's remaining ones
         do."""
         first_ms = min((file.first_ms for file in self.files if file.node), default=0)
-        leading = (gap for gap in self.gaps if gap.kind in (GapKind.MISSING, GapKind.NO_PREDECESSOR))
+        leading = (gap for gap in self.gaps if gap.kind in LEADING)
         ends = [gap.until_ms or 0 for gap in leading if (gap.from_ms or 0) < first_ms]
         return max(time_ms for time_ms in (first_ms, *ends) if time_ms <= first_ms + DELAY_MS // 2)
 
@@ -159,6 +162,7 @@ class Coverage:
             settled_ms=self.settled_ms,
             recorded_ms=self.recorded_ms,
             counted_ms=self.census.find_counted_ms(self.recorded_ms),
+            stores=self.census.describe_stores(self.files, self.recorded_ms),
             skew_ms=delays.skew_ms,
             is_live=True,
             doubts=self.list_doubts(),
@@ -187,7 +191,7 @@ def advance(
     faults = [one for one in then.faults if one.until_ms > then.settled_ms - RETENTION_MS - 2 * HELD_MS]
     faults = merge_faults([*faults, *(one for file in new for one in file.faults)])
     new = _clamp_runs(then.files, new, clock_ms, limit_ms)
-    files = [*then.files, *(replace(file, faults=(), counted=(), censuses=()) for file in new)]
+    files = [*then.files, *(replace(file, faults=(), counted=(), censuses=(), inventories=()) for file in new)]
     files = [_clamp(file, clock_ms) if file.last_ms > limit_ms else file for file in files]
     files = [
         file if file.node or file.last_ms else replace(file, first_ms=noticed[0], last_ms=noticed[1]) for file in files
@@ -199,7 +203,8 @@ def advance(
     now = _move_mark(now, delays, may_wait=bool(then.files))
     now = replace(now, unread=_list_unread(now, new, find_gaps(now.mark_ms), noticed, delays.delay_ms))
     now = _settle(replace(now, gaps=list_gaps(now, delays.delay_ms)), delays)
-    now = replace(now, census=now.census.add([file for file in new if file.last_ms <= limit_ms], now.recorded_ms))
+    census = then.census.forget_inventories(then.recorded_ms)
+    now = replace(now, census=census.add([file for file in new if file.last_ms <= limit_ms], now.recorded_ms))
     if (last_ms := max((file.last_ms for file in new), default=0)) > limit_ms:
         now = now.with_inferred([Doubt("clock", CLOCKS, noticed[0], clock_ms)], last_ms - clock_ms)
     return now
@@ -329,12 +334,14 @@ def list_gaps(now: Coverage, delay_ms: int) -> list[Gap]:
     it has been silent for the whole delay."""
     certain = set(check_integrity(now.files, is_running=True).gaps)
     due_ms, last_ms = max(now.mark_ms, now.latest_ms - delay_ms), _find_last_times(now.files)
-    recorded = find_run_ids(now.files)
+    recorded, stores = find_run_ids(now.files), now.census.describe_stores(now.files, 0)
 
     def find_end(gap: Gap) -> int | None:
         writer = gap.node, gap.incarnation
         if writer in last_ms and writer not in recorded:
             return last_ms[writer] + delay_ms
+        if replaced_ms := stores.find_replaced_ms(gap.incarnation):
+            return replaced_ms
         until_ms = now.named_ms.get(recorded.get(writer, gap.incarnation), NEVER_MS) + UNNAMED_MS_MAX
         return until_ms if until_ms <= now.mark_ms else None
 

@@ -22,6 +22,7 @@ import pyarrow as pa
 
 from cqs.audit.census import decode_census
 from cqs.audit.faults import decode_faults, merge_faults
+from cqs.audit.inventory import decode_inventory
 from cqs.audit.runs import decode_runs, encode_runs, keep_latest
 from cqs.events import COLUMNS, VERSION, EventName, Line
 from spark_jobs.journal.census_progress import hash_census
@@ -127,6 +128,23 @@ def _hash_censuses(line: _Line) -> list[tuple[str, int]] | None:
     return [(hash_census(shard, census), census.read_ms) for shard, census in found]
 
 
+def _note_census(file: SimpleNamespace, line: _Line) -> None:
+    """Adds what a heartbeat says of the store. The file's checksum shows a text that was changed."""
+    times = line["at_ms"]
+    file.store = max(filter(None, line.get("store", ())), default=file.store)
+    file.counted += tuple((max(times), ms) for ms in line.get("counted_ms", ()) if ms)
+    for text in filter(None, line.get("census", ())):
+        file.counted = file.counted or ((0, 0),)  # Nothing is counted until the first round ends.
+        with suppress(ValueError):
+            minutes = [*(file.listed or ()), *(one.from_ms for one in decode_census(text).minutes if one.packed)]
+            file.listed = (min(minutes), max(minutes)) if minutes else None
+    for _, at_ms, text in zip(line["number"], cycle(times), cycle(line.get("inventory", ()))):
+        if text:
+            file.censuses, file.active_ms = (), max(file.active_ms, at_ms)
+            with suppress(ValueError):
+                file.inventories += ((at_ms, decode_inventory(text)),)
+
+
 def _count_line(file: SimpleNamespace, line: _Line, text: bytes) -> None:
     """Adds the line to the fields of a FileSummary."""
     event, numbers, times = line["event"], line["number"], line["at_ms"]
@@ -162,9 +180,7 @@ def _count_line(file: SimpleNamespace, line: _Line, text: bytes) -> None:
             file.published += len(numbers)
         case EventName.ALIVE:
             file.run = max(filter(None, line.get("run", ())), default=file.run)
-            file.counted += tuple((max(times), ms) for ms in line.get("counted_ms", ()) if ms)
-            if not file.counted and any(line.get("census", ())):  # Nothing is counted until the first round ends.
-                file.counted = ((0, 0),)
+            _note_census(file, line)
             with suppress(msgspec.DecodeError):  # The file's checksum shows a text that was changed.
                 for runs in filter(None, line.get("runs", ())):
                     file.runs = encode_runs(keep_latest(decode_runs(file.runs) + decode_runs(runs)).values())

@@ -20,6 +20,7 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
 from cqs.audit.faults import Fault
+from cqs.audit.inventory import Inventory
 from cqs.audit.runs import Run, decode_runs, encode_runs, keep_latest
 from cqs.events import VERSION
 from spark_jobs.journal.runs import Incarnation, Place, match_runs
@@ -121,6 +122,12 @@ class FileSummary:
     """The time and the value of each `counted_ms`."""
     censuses: tuple[tuple[str, int], ...] = ()
     """The hash and the time of each census, if the file has no other activity."""
+    listed: tuple[int, int] | None = None
+    """When the first and the last minute begin of which its censuses list addresses."""
+    store: str = ""
+    """The id of its server's store; "" = it does not say."""
+    inventories: tuple[tuple[int, Inventory], ...] = ()
+    """Each inventory, with its time."""
     faults: tuple[Fault, ...] = ()
     version: int = VERSION
     """The version of the journal's format. It differs from VERSION if a bad line claims another."""
@@ -380,6 +387,7 @@ def _joined(before: FileSummary, file: FileSummary) -> FileSummary:
         last_ms=max(before.last_ms, file.last_ms),
         told_ms=file.told_ms or before.told_ms,
         run=file.run or before.run,
+        store=file.store or before.store,
     )
 
 

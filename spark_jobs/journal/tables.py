@@ -45,6 +45,8 @@ CENSUS = "census"
 """The step that holds a census of a shard."""
 COUNTED = "counted"
 """The step that says when a census last counted the message. Its `md5` is the digest of that list."""
+LISTED = "listed"
+"""The step that says when a census first named a message whose send may not be recorded, with the same `md5`."""
 SOURCE_GONE, SOURCE_ENDED = "source_gone", "source_ended"
 """The steps that tell the copy of an unrecorded move what became of its source (`spark_jobs.checks.moves`)."""
 OTHER_COPY = "other_copy"
@@ -152,7 +154,7 @@ def select_steps(events: DataFrame) -> DataFrame:
 def _select_records(events: DataFrame) -> DataFrame:
     """Selects the steps MISSING and CENSUS. They have a branch of their own, since `explode` on every event is slow."""
     return events.where(f"{event_in(EventName.ALIVE)} AND (missing != '' OR census != '')").selectExpr(
-        *(*QUEUE, "generation", "shard", "at_ms", "census"),
+        *(*QUEUE, "generation", "shard", "incarnation", "at_ms", "census"),
         "explode(split(missing, ' ')) AS address",
         f"if(missing != '', '{MISSING}', '{CENSUS}') AS event",
     )

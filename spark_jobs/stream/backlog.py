@@ -22,19 +22,20 @@ from pyspark.sql import functions as F
 from cqs.events import EventName
 from spark_jobs.checks.census import IS_CENSUS
 from spark_jobs.checks.evidence import Evidence
-from spark_jobs.checks.figures import IS_WAITING, LABELS
+from spark_jobs.checks.figures import LABELS
 from spark_jobs.checks.queues import QueueFacts, gather_facts, merge_queue_steps
 from spark_jobs.common import files
 from spark_jobs.common.arguments import escape_glob
 from spark_jobs.common.staging import aggregate, collect_all, union_all
-from spark_jobs.journal.tables import COUNTED, MISSING, OTHER_COPY, QUEUE, STEPS, sent_at_ms
+from spark_jobs.journal.tables import COUNTED, LISTED, MISSING, OTHER_COPY, QUEUE, STEPS, sent_at_ms
 
 MESSAGES_A_FILE = 10_000
 """About how many messages a file holds. A smaller backlog is not parked."""
 INDEX = (
     "file string, account string, queue string, uid long, tenant string, run string, shard long, generation long, "
     "is_fifo boolean, is_pool boolean, waiting long, lowest string, highest string, since_ms long, "
-    "sequence long, address string, window_ms long, digest string, counted_ms long"
+    "sequence long, address string, window_ms long, digest string, counted_ms long, is_known boolean, "
+    "incarnation string"
 )
 """The schema of the index. `sequence` and `address` are those of the group's first message, which stands for the others
 in checks of order."""
@@ -44,9 +45,10 @@ _CENSUS = "read_ms long, start string, end string, minutes array<array<string>>"
 
 
 def can_park(settled_ms: int) -> str:
-    """Returns the SQL condition that a message only counts as acknowledged and waiting until its next event."""
+    """Returns the SQL condition that a message only counts as waiting until its next event."""
     is_quiet = f"last_ms <= {settled_ms} AND NOT arrays_overlap(steps.event, array('{MISSING}', '{OTHER_COPY}'))"
-    return f"{IS_WAITING} AND NOT is_closed AND forall(findings, f -> f.status = 'open') AND {is_quiet}"
+    is_waiting = "is_followed AND deliveries = 0 AND fate = ''"
+    return f"{is_waiting} AND NOT is_closed AND forall(findings, f -> f.status = 'open') AND {is_quiet}"
 
 
 def park(messages: DataFrame, count: int, folder: str, number: int) -> DataFrame:
@@ -58,7 +60,18 @@ def park(messages: DataFrame, count: int, folder: str, number: int) -> DataFrame
     counted = f"get(filter(steps, step -> step.event = '{COUNTED}'), 0)"
     index = aggregate(
         messages.selectExpr("*", f"{counted}.md5 AS digest", f"{counted}.at_ms AS counted_ms").join(places, "address"),
-        ["file", *LABELS, "shard", "generation", "is_fifo", "is_pool", "window_ms", "digest"],
+        [
+            "file",
+            *LABELS,
+            "shard",
+            "generation",
+            "is_fifo",
+            "is_pool",
+            "window_ms",
+            "digest",
+            "is_known",
+            "incarnation",
+        ],
         "max(counted_ms) AS counted_ms",
         *("count(*) AS waiting", "min(address) AS lowest", "max(address) AS highest"),
         *(f"min(greatest(sent_ms, {sent_at_ms()})) AS since_ms", "min(struct(sequence, address)) AS first"),
@@ -66,11 +79,17 @@ def park(messages: DataFrame, count: int, folder: str, number: int) -> DataFrame
     return index.select("*", "first.*").drop("first")
 
 
-def find_touched(index: DataFrame, steps: DataFrame, evidence: Evidence) -> list[str]:
-    """Finds the files that a batch must take back: those with a message that a new step, a census or another event of
-    its queue may change, and those that an older version indexed without `window_ms`."""
-    least = [f"min({name}) AS {name}" for name in ("lowest", "since_ms", "generation", "window_ms")]
-    ranges = aggregate(index, ["file", "uid"], *least, "max(highest) AS highest")
+def omit_parked(new: DataFrame, index: DataFrame) -> DataFrame:
+    """Leaves out the steps LISTED of the lists that parked messages were counted by."""
+    digests = index.select("digest").distinct()
+    return new.join(F.broadcast(digests), F.expr(f"event = '{LISTED}' AND md5 = digest"), "left_anti")
+
+
+def find_touched(index: DataFrame, steps: DataFrame, evidence: Evidence, judged_ms: int) -> list[str]:
+    """Finds the files that a batch must take back: those with a message that a new step, a census, another event of its
+    queue or an inventory after `judged_ms` may change, and those that an older version indexed without `window_ms`."""
+    least = [f"min({name}) AS {name}" for name in ("lowest", "since_ms", "window_ms")]
+    ranges = aggregate(index, ["file", *_SHARD], *least, "max(highest) AS highest")
     new = steps.where("is_new").select("uid", "address")
     named = new.join(F.broadcast(ranges), "uid").where("address BETWEEN lowest AND highest")
     named = union_all(named.select("file"), _select_changed(index, _select_censuses(steps, evidence)))
@@ -79,7 +98,9 @@ def find_touched(index: DataFrame, steps: DataFrame, evidence: Evidence) -> list
     for row in rows["ranges"]:
         queue = facts.get(row["uid"]) or QueueFacts()
         is_emptied = queue.deleted_ms or any(row["generation"] < generation for generation, _ in queue.purges)
-        if is_emptied or queue.find_missing_ms(row["since_ms"], evidence) or row["window_ms"] is None:
+        absences = evidence.stores.list_absences((row["uid"], row["generation"], row["shard"]))
+        is_dropped = any(one.at_ms > judged_ms and one.inventory.read_ms > row["since_ms"] for one in absences)
+        if is_emptied or is_dropped or queue.find_missing_ms(row["since_ms"], evidence) or row["window_ms"] is None:
             touched.add(row["file"])
     return sorted(touched)
 
@@ -111,14 +132,19 @@ def note_counts(index: DataFrame, steps: DataFrame, evidence: Evidence) -> DataF
 
 def select_first(index: DataFrame) -> DataFrame:
     """Selects the first message of each group, with the columns that show it as waiting."""
-    waits = "true AS is_known", "0L AS deliveries", "'' AS fate", "false AS is_passed"
+    waits = "is_known", "0L AS deliveries", "'' AS fate", "false AS is_passed"
     return index.selectExpr(*LABELS, "shard", "is_fifo", "is_pool", "sequence", "address", *waits)
+
+
+def select_sightings(index: DataFrame) -> DataFrame:
+    """Selects when each group was last seen, as rows of a `Sighting`."""
+    return index.selectExpr("account", "queue", "incarnation", "greatest(since_ms, counted_ms) AS seen_ms")
 
 
 def select_unfinished(index: DataFrame) -> DataFrame:
     """Selects the send of the first message of each FIFO group, as a step of its timeline."""
     sent = f"'{EventName.SENT}' AS event", "since_ms AS time_ms", "true AS is_send", "false AS is_closed"
-    return index.where("is_fifo").selectExpr(*QUEUE, "generation", "tenant", "address", "sequence", *sent)
+    return index.where("is_fifo AND is_known").selectExpr(*QUEUE, "generation", "tenant", "address", "sequence", *sent)
 
 
 def read_files(index: DataFrame, folder: str, names: Sequence[str]) -> DataFrame:

@@ -100,14 +100,14 @@ class Batch:
         judged = self._judge(steps, survey)
         prior = self._read_prior_findings(reopened)
         messages, found = self._find(judged, parked, prior)
-        sizes, examples = self._inspect(messages, found)
+        sizes, shown = self._inspect(messages, found, parked)
         self._keep_open(messages, parked, census.select_unsettled(steps, judged.evidence), sizes.parkable_messages)
         changes = self._count(messages, found, judged.queues, parked, reopened, sizes)
 
         rows: _Rows = {"tallies": [], "judged": [], "lost": []}
         if sizes.notable_findings or prior:
             rows |= self._tally(found, prior)
-        rows |= {"examples": examples, "windows": sum_windows(changes, ["window_ms"]).to_pylist()}
+        rows |= shown | {"windows": sum_windows(changes, ["window_ms"]).to_pylist()}
         again = {row["address"] for row in rows["judged"]}
         self.now = replace(
             self.now,
@@ -125,10 +125,12 @@ class Batch:
         """Returns the steps of new and open messages, and the index of those that stay parked, if there is one."""
         old, parked, taken = read_steps(self.before, self.then.version), None, []
         resize(count := self.before.count("open") + self.before.count("queues"))
-        steps = union_all(old, new.selectExpr("*", "true AS is_new"))
         if self.then.has_backlog:
-            parked = self.before.read("backlog", backlog.INDEX)
-            taken = backlog.find_touched(parked, steps, self.now.to_evidence(self.delays))
+            parked = self.before.read("backlog", backlog.INDEX).fillna({"is_known": True})
+            new = backlog.omit_parked(new, parked)
+        steps = union_all(old, new.selectExpr("*", "true AS is_new"))
+        if parked:
+            taken = backlog.find_touched(parked, steps, self.now.to_evidence(self.delays), self.then.recorded_ms)
             if taken:
                 resize(count + len(taken) * backlog.MESSAGES_A_FILE)
                 steps = union_all(steps, backlog.read_files(parked, f"{self.here.output}/backlog", taken))
@@ -213,8 +215,8 @@ class Batch:
         found = union_all(found.drop("is_closed"), kept).join(messages.select("address", "is_closed"), "address")
         return messages, materialize(found, f"{self.stage}/kept")
 
-    def _inspect(self, messages: DataFrame, found: DataFrame) -> tuple[_Sizes, list[dict[str, Any]]]:
-        """Returns the sizes of the result, and the examples for the statement."""
+    def _inspect(self, messages: DataFrame, found: DataFrame, parked: DataFrame | None) -> tuple[_Sizes, _Rows]:
+        """Returns the sizes of the result, and the examples and sightings for the statement."""
         rows = collect_all(
             messages=messages.selectExpr(
                 "count_if(is_closed) AS closed_messages",
@@ -226,8 +228,9 @@ class Batch:
                 f"count_if({_IS_PROVISIONAL}) AS provisional_findings",
             ),
             examples=accounts.choose_examples(messages, found),
+            sightings=accounts.choose_sightings(messages, *([backlog.select_sightings(parked)] if parked else [])),
         )
-        return _Sizes(**rows["messages"][0], **rows["findings"][0]), rows["examples"]
+        return _Sizes(**rows.pop("messages")[0], **rows.pop("findings")[0]), rows
 
     def _keep_open(self, messages: DataFrame, parked: DataFrame | None, censuses: DataFrame, parkable: int) -> None:
         """Writes these censuses and the steps of open messages, and parks the waiting ones if they are many."""
@@ -259,7 +262,9 @@ class Batch:
             entries.select(queues, Entry.CLOSED, *CALL_COUNTS),
         ]
         if parked:
-            of_shares += [entries.select(parked, Entry.OPEN, "waiting", "waiting AS acknowledged", by=LABELS)]
+            of_shares += [
+                entries.select(parked.where("is_known"), Entry.OPEN, "waiting", "waiting AS acknowledged", by=LABELS)
+            ]
             of_queues += [entries.select(parked, Entry.OPEN_WINDOW, "window_ms", "waiting AS sent", "waiting AS open")]
         if reopened:
             retracted = reopened.messages, reopened.findings.selectExpr("*", "true AS is_closed")
@@ -288,10 +293,11 @@ class Batch:
         return collect_all(tallies=accounts.count_causes(found), **tables)
 
     def _write_verdicts(self, changes: pa.Table) -> None:
-        """Writes again each hour whose counts or gaps have changed, or that was pending."""
+        """Writes again each hour whose counts or gaps have changed, or that may no longer be pending."""
         before, period = (find_period(one, self.delays) for one in (self.then, self.now))
-        recent = min(before.until_ms, period.until_ms, self.then.settled_ms), self.now.latest_ms
-        spans = recent, *list_changed_times(self.then, self.now)
+        first_ms, last_ms = sorted((before.until_ms, period.until_ms))
+        passed = first_ms, last_ms if before.is_final == period.is_final else self.now.latest_ms
+        spans = passed, (self.then.settled_ms, self.now.latest_ms), *list_changed_times(self.then, self.now)
         hours = {hour for span in spans for hour in self.tables.list_partitions("verdicts", *span)}
         write_verdicts(self.tables, changes, hours, period)
 

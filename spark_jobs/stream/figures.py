@@ -15,7 +15,7 @@ from cqs.audit.statement import Statement, Status
 from spark_jobs.checks.accounts import Period
 from spark_jobs.checks.figures import HOUR_MS, PERCENTILES
 from spark_jobs.checks.findings import Kind, Totals
-from spark_jobs.checks.statement import DAY_MS, build_statement, format_minute
+from spark_jobs.checks.statement import DAY_MS, build_statement, describe_unseen, format_minute
 from spark_jobs.checks.verdict import State, Verdict, decide_verdict, require_accounted_time
 from spark_jobs.common import files
 from spark_jobs.journal.coverage import Delays
@@ -60,7 +60,8 @@ def publish(now: StateMetadata, output: str, delays: Delays, since_ms: int | Non
     """Writes FIGURES and METRICS, each atomically, and returns their verdict and statement. Runs no Spark job."""
     totals, integrity = now.figures["totals"], check_integrity(now.files, is_running=True)
     popped = totals["lost_to_single_delivery"]
-    statement = build_statement(now.ledger, find_period(now, delays), now.to_evidence(delays), now.latest_ms, popped)
+    period = find_period(now, delays)
+    statement = build_statement(now.ledger, period, now.to_evidence(delays), now.latest_ms, popped)
     doubts_ms = max(since_ms or 0, now.latest_ms - DAY_MS)
     verdict = decide_verdict(
         Totals(
@@ -74,6 +75,8 @@ def publish(now: StateMetadata, output: str, delays: Delays, since_ms: int | Non
         ],
         statement.lost,
         is_running=now.is_running,
+        followed=statement.sent,
+        unended=describe_unseen(period),
     )
     verdict = require_accounted_time(verdict, statement.until_ms)
     if since_ms:

@@ -19,6 +19,7 @@ from pyspark.sql import functions as F
 
 from cqs.audit.statement import WINDOW_MS
 from cqs.events import EventName
+from spark_jobs.checks.census import add_listed
 from spark_jobs.checks.evidence import LOGGED_LATE_MS
 from spark_jobs.checks.statement import DAY_MS
 from spark_jobs.common import files
@@ -155,6 +156,7 @@ class Stream:
             steps = union_all(steps, pairs)
         steps = _clamp_times(steps, clock_ms, delays.limit_ms(clock_ms))
         batch = Batch(self._directory, here, then, self._advance(then, new, read.failed), delays, tables)
+        steps = add_listed(steps, new, batch.now.to_evidence(delays))
         now = batch.run(
             steps, late, lambda old: fit_session(self._spark, self._job, old + sum(one.lines for one in new))
         )

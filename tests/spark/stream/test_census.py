@@ -3,8 +3,10 @@
 import pytest
 
 from cqs.audit.census import build_census, encode_census
-from cqs.ids import first_at
+from cqs.audit.inventory import build_inventories, encode_inventory
+from cqs.ids import first_at, text_of
 from spark_jobs.audit import Rules, audit
+from spark_jobs.checks.verdict import State
 from tests.spark.stream.servers import DELAY_MS, Servers, ids, listed
 
 pytestmark = pytest.mark.extended
@@ -73,3 +75,79 @@ def test_losses_in_a_parked_backlog_and_a_late_file_are_those_of_a_batch(spark, 
     for name, count in {"ended": 1, "open": 28, "lost": 6, "undecided": 0}.items():
         assert found["statement"][name] == getattr(whole.statement, name) == count
     assert len(parked & list_files()) == 2
+
+
+class Installed(Counted):
+    """Servers that name their store, and count all of it."""
+
+    store = "first"
+
+    def open(self):
+        super().open()
+        for journal in self.journals:
+            journal.store = self.store
+            journal._put_alive()
+
+    def make_round(self, *stored):
+        self.tick()
+        now_ms, self._listed = self.clock.now_ms(), set()
+        for one in build_inventories(now_ms, {queue.uid: (queue.generation, 1) for queue, _ in stored}):
+            self.journals[0].record_inventory(encode_inventory(one))
+        for queue, messages in stored:
+            self.count(queue, messages)
+        self.journals[0].record_counted(now_ms)
+
+
+def test_backlog_from_before_the_journal_is_open_and_is_lost_with_its_store(spark, in_parts, tmp_path, monkeypatch):
+    monkeypatch.setattr("spark_jobs.stream.backlog.MESSAGES_A_FILE", 10)
+    servers = Installed(spark, tmp_path)
+    old, new = map(servers.queue, ("old.fifo", "new"))
+    backlog = [servers.message(old, "group") for _ in range(30)]
+    servers.close()
+    for path in (tmp_path / "journal").iterdir():
+        path.unlink()
+    servers.tick(3_600_000)
+    servers.open()
+    servers.make_round((old, backlog))
+
+    def compare(found, state, stored=None, **counts):
+        servers.close()
+        whole = audit(spark, [str(tmp_path / "journal")], str(tmp_path / "batch"), Rules(has_all_nodes=True), stored)
+        servers.open()
+        assert (found["verdict"]["state"], whole.verdict.state) == (state, state), (found["verdict"], whole.verdict)
+        for name, count in (counts | {"undecided": 0, "violations": 0}).items():
+            assert (found["statement"][name], getattr(whole.statement, name)) == (count, count), name
+
+    rows = [(text_of(one.address), old.uid, "") for one in backlog]
+    stored = spark.createDataFrame(rows, "address string, uid long, md5 string")
+    compare(servers.read(2 * DELAY_MS), State.PROVEN, stored, open=30, lost=0)
+    parked = set((tmp_path / "out" / "backlog").glob("*/*.parquet"))
+
+    servers.make_round((old, backlog))
+    sent = servers.send(new, 5)
+    servers.tick(DELAY_MS)
+    servers.make_round((old, backlog))  # A restore has dropped the newer queue.
+    found = servers.read(2 * DELAY_MS)
+    assert (listed(found), found["statement"]["open"]) == (ids(*sent), 30)
+    assert len(parked) == 3 and parked == set((tmp_path / "out" / "backlog").glob("*/*.parquet"))
+
+    servers.close()
+    servers.store = "empty"
+    servers.tick()
+    servers.open()
+    servers.make_round()
+    found = servers.read(2 * DELAY_MS)
+    assert listed(found) == ids(*backlog, *sent)
+    compare(found, State.VIOLATED, open=0, lost=35, ended=0)
+
+
+def test_open_message_that_no_census_counts_stops_the_accounted_time(spark, tmp_path):
+    servers = Servers(spark, tmp_path)
+    servers.tick(DELAY_MS)
+    servers.send(servers.queue("orders"), 1)
+    sent_ms = servers.clock.now_ms()
+
+    found = servers.read(10 * DELAY_MS)
+
+    assert (found["verdict"]["state"], found["statement"]["until_ms"]) == (State.UNPROVEN, sent_ms)
+    assert "111111111111/orders" in found["verdict"]["reasons"][0]

@@ -1,0 +1,74 @@
+"""The format of an inventory: the journal's record of which queues a store has. It completes the census
+(`cqs.audit.census`), which can say nothing of a queue that the store has lost.
+
+One record covers a range of uids and is true without any other record. The heartbeats of its server name the store.
+"""
+
+from __future__ import annotations
+
+import struct
+import zlib
+from base64 import b64decode, b64encode
+from collections.abc import Iterator, Mapping
+from hashlib import blake2b
+
+import msgspec
+
+QUEUES_MAX = 2_000
+"""The most queues that one record lists."""
+_UIDS_END = 1 << 63
+_ENTRY = struct.Struct(">QQI")
+Queues = Mapping[int, tuple[int, int]]
+"""The generation and the number of shards of each queue, by its uid."""
+
+
+class Inventory(msgspec.Struct, frozen=True):
+    """States which queues with start ≤ uid < end a store had.
+
+    A message that was reported as stored before `read_ms` was gone by the time of the record's event, unless its queue
+    is listed with its generation and its shard."""
+
+    read_ms: int
+    """A time before the read began, by the clock of any node."""
+    start: int
+    end: int
+    packed: str
+    """The queues, compressed."""
+
+
+def build_inventories(read_ms: int, queues: Queues) -> Iterator[Inventory]:
+    """Yields the records of all queues of a store, which together cover every uid."""
+    uids = sorted(queues)
+    bounds = [0, *uids[QUEUES_MAX::QUEUES_MAX], _UIDS_END]
+    for part in range(len(bounds) - 1):
+        data = b"".join(_ENTRY.pack(uid, *queues[uid]) for uid in uids[part * QUEUES_MAX : (part + 1) * QUEUES_MAX])
+        yield Inventory(read_ms, bounds[part], bounds[part + 1], b64encode(zlib.compress(data, 1)).decode())
+
+
+def unpack_queues(packed: str) -> Queues:
+    """Returns the queues of `Inventory.packed`. Raises ValueError if they are damaged."""
+    try:
+        entries = _ENTRY.iter_unpack(zlib.decompress(b64decode(packed)))
+        return {uid: (generation, shards) for uid, generation, shards in entries}
+    except (zlib.error, struct.error, ValueError) as error:
+        raise ValueError(f"The queues of an inventory can't be read: {error}") from None
+
+
+def encode_inventory(inventory: Inventory) -> str:
+    """Returns the text of `cqs.events.Line.inventory`."""
+    return msgspec.json.encode(inventory).decode()
+
+
+def decode_inventory(text: str) -> Inventory:
+    """Reads the text of `cqs.events.Line.inventory`. Raises ValueError."""
+    try:
+        inventory = msgspec.json.decode(text, type=Inventory)
+    except msgspec.DecodeError as error:
+        raise ValueError(f"An inventory can't be read: {error}") from None
+    unpack_queues(inventory.packed)
+    return inventory
+
+
+def derive_store_id(secret: bytes) -> str:
+    """Returns the id of the store that has this secret, which it does not reveal. A restore keeps it."""
+    return blake2b(secret, digest_size=8, person=b"cqs store id").hexdigest()
