@@ -9,6 +9,7 @@ from __future__ import annotations
 import struct
 import zlib
 from base64 import b64decode, b64encode
+from bisect import bisect_left
 from collections.abc import Iterator, Mapping
 from hashlib import blake2b
 
@@ -45,13 +46,23 @@ def build_inventories(read_ms: int, queues: Queues) -> Iterator[Inventory]:
         yield Inventory(read_ms, bounds[part], bounds[part + 1], b64encode(zlib.compress(data, 1)).decode())
 
 
-def unpack_queues(packed: str) -> Queues:
-    """Returns the queues of `Inventory.packed`. Raises ValueError if they are damaged."""
+def unpack_queues(packed: str) -> bytes:
+    """Returns the queues of `Inventory.packed` for `find_queue`. Raises ValueError if they are damaged."""
     try:
-        entries = _ENTRY.iter_unpack(zlib.decompress(b64decode(packed)))
-        return {uid: (generation, shards) for uid, generation, shards in entries}
-    except (zlib.error, struct.error, ValueError) as error:
+        entries = zlib.decompress(b64decode(packed))
+    except (zlib.error, ValueError) as error:
         raise ValueError(f"The queues of an inventory can't be read: {error}") from None
+    if len(entries) % _ENTRY.size:
+        raise ValueError("The queues of an inventory are cut short.")
+    return entries
+
+
+def find_queue(entries: bytes, uid: int) -> tuple[int, int] | None:
+    """Returns the generation and the number of shards of a queue, or None if it is not among the entries."""
+    offsets = range(0, len(entries), _ENTRY.size)
+    at = bisect_left(offsets, uid, key=lambda offset: _ENTRY.unpack_from(entries, offset)[0])
+    found = _ENTRY.unpack_from(entries, offsets[at]) if at < len(offsets) else None
+    return found[1:] if found and found[0] == uid else None
 
 
 def encode_inventory(inventory: Inventory) -> str:

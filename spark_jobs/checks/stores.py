@@ -13,18 +13,18 @@ the next stop. A store has replaced another if a server of one name has served b
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import cached_property, lru_cache
+from functools import cached_property
 from typing import NamedTuple
 
-from cqs.audit.inventory import Inventory, unpack_queues
+from cqs.audit.inventory import Inventory, find_queue, unpack_queues
 from spark_jobs.journal.integrity import NEVER_MS
 
 Shard = tuple[int, int, int]
 """The uid of a queue, its generation, and the number of a shard."""
-_unpack = lru_cache(maxsize=256)(unpack_queues)
 
 
 class Writer(NamedTuple):
@@ -60,6 +60,7 @@ class Stores:
     writers: Mapping[str, Writer] = field(default_factory=dict)
     inventories: Sequence[Recorded] = ()
     _absences: dict[Shard, list[Recorded]] = field(default_factory=dict, init=False, compare=False)
+    _entries: dict[str, bytes] = field(default_factory=dict, init=False, compare=False)
     _overlaps: dict[tuple[str, str], int] = field(default_factory=dict, init=False, compare=False)
 
     def find_missing_ms(self, incarnation: str, shard: Shard, stored_ms: int) -> int | None:
@@ -75,7 +76,8 @@ class Stores:
     def list_absences(self, shard: Shard) -> list[Recorded]:
         """Lists the inventories of any store that lack the shard."""
         if shard not in self._absences:
-            self._absences[shard] = [one for one in self.inventories if _lacks(one.inventory, shard)]
+            places = ((own, bisect_right(own, shard[0], key=lambda one: one.inventory.start)) for own in self._by_read)
+            self._absences[shard] = [own[at - 1] for own, at in places if at and self._lacks(own[at - 1], shard)]
         return self._absences[shard]
 
     def find_began_ms(self, incarnation: str) -> int:
@@ -105,11 +107,28 @@ class Stores:
         ]
         return max((one.round_ms for one in own), default=0), max((one.counted_ms for one in own), default=0)
 
+    def _lacks(self, recorded: Recorded, shard: Shard) -> bool:
+        (uid, generation, number), packed = shard, recorded.inventory.packed
+        if uid >= recorded.inventory.end:
+            return False
+        if packed not in self._entries:
+            self._entries[packed] = unpack_queues(packed)
+        present, shards = find_queue(self._entries[packed], uid) or (generation, 0)
+        return present != generation or number >= shards
+
     def _is_successor(self, new: str, old: str, at_ms: int) -> bool:
         """Returns whether the owner `new` is `old`, or had replaced it at that time."""
         if new != old and (new, old) not in self._overlaps:
             self._overlaps[new, old] = _find_overlap_ms(self._by_owner[new], self._by_owner[old])
         return new == old or at_ms < self._overlaps[new, old]
+
+    @cached_property
+    def _by_read(self) -> list[list[Recorded]]:
+        """The records of each read of a store, in order of their ranges."""
+        groups = defaultdict(list)
+        for one in self.inventories:
+            groups[one.incarnation, one.inventory.read_ms].append(one)
+        return [sorted(own, key=lambda one: one.inventory.start) for own in groups.values()]
 
     @cached_property
     def _by_owner(self) -> dict[str, list[Writer]]:
@@ -122,14 +141,6 @@ class Stores:
     def _began_ms(self) -> dict[str, int]:
         latest_first = sorted(self.writers.values(), key=lambda one: -one.first_ms)
         return {one.store: one.first_ms for one in latest_first}
-
-
-def _lacks(inventory: Inventory, shard: Shard) -> bool:
-    uid, generation, number = shard
-    if not inventory.start <= uid < inventory.end:
-        return False
-    present, shards = _unpack(inventory.packed).get(uid, (generation, 0))
-    return present != generation or number >= shards
 
 
 def _find_overlap_ms(some: Sequence[Writer], others: Sequence[Writer]) -> int:

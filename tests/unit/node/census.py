@@ -24,6 +24,7 @@ class Watch:
     def __init__(self, bench, journal, folder):
         self.bench, self.journal, self.folder, self._read = bench, journal, folder, 0
         self.recorder = census.CensusRecorder(bench.engine, journal)
+        self.lines = []
         self.sent, self.gone, self.seen, self.counted_ms = {}, set(), set(), 0
 
     async def send(self, queue, count=1, *, by=None, addresses=()):
@@ -43,6 +44,7 @@ class Watch:
         """Judges the new records, and returns their lines."""
         self.journal.flush()
         lines = [line for path in sorted(self.folder.glob("*.jsonl*")) for line in lines_of(path)]
+        self.lines = lines
         new, self._read = lines[self._read :], len(lines)
         self.counted_ms = max([self.counted_ms, *(line.counted_ms for line in new)])
         for line in (new := [line for line in new if line.census]):

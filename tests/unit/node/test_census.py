@@ -5,12 +5,14 @@ from __future__ import annotations
 import asyncio
 import random
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 from msgspec.structs import replace
 
 from cqs import ids
 from cqs.audit.census import MESSAGES_MAX, decode_census
+from cqs.audit.inventory import decode_inventory, find_queue, unpack_queues
 from cqs.cluster.cluster import build_standalone
 from cqs.errors import StoreUnavailable
 from cqs.events import NOTHING_COUNTED_MS
@@ -280,3 +282,55 @@ def test_the_records_of_a_range_cover_it_and_are_bounded(span_ms):
     assert [*(start for start, _, _ in parts), end] == [0, *(stop for _, stop, _ in parts)]
     assert [one for start, stop, part in parts for one in part if start <= one < stop] == addresses
     assert max(len(part) for _, _, part in parts) <= MESSAGES_MAX
+
+
+def read_inventories(node):
+    return [unpack_queues(decode_inventory(line.inventory).packed) for line in node.lines if line.inventory]
+
+
+async def test_the_first_round_and_one_after_a_gap_record_all_queues(node, queue):
+    sharded = await node.bench.create("sharded", {"cqs:shards": "2"})
+    await queues.purge(node.bench.engine, queue)
+    for _ in range(2):
+        await node.step()
+    [entries] = read_inventories(node)
+    assert (find_queue(entries, queue.uid), find_queue(entries, sharded.uid)) == ((1, 1), (0, 2))
+
+    node.journal.dropped += 1
+    await node.step()
+    assert read_inventories(node) == [entries, entries]
+
+
+async def test_nothing_is_counted_while_a_queue_is_left_out_of_the_inventory(node, queue, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr(node.bench.store, "list_names", AsyncMock(return_value=[queue.key]))
+        patch.setattr(node.bench.store, "queues", AsyncMock(return_value=[]))
+        patch.setattr(node.bench.store, "find", AsyncMock(side_effect=StoreUnavailable("The queue is damaged.")))
+        await node.step()
+    assert (read_inventories(node), node.counted_ms) == ([], NOTHING_COUNTED_MS)
+
+    await node.step()
+    assert (len(read_inventories(node)), node.counted_ms) == (1, node.bench.clock.now_ms())
+
+
+async def test_a_queue_that_leaves_a_running_store_is_recorded_as_empty(node, queue):
+    await node.send(queue, 3)
+    await node.step()
+    await node.bench.store.drop(queue, node.bench.clock.now_ms())
+    await node.step()
+
+    assert [(line.uid, line.oldest_ms) for line in node.lines if line.oldest_ms] == [
+        (queue.uid, node.bench.clock.now_ms())
+    ]
+
+
+async def test_each_day_lists_a_backlog_again(node, queue):
+    sent = await node.send(queue, 2 * shard_census.FEW)
+    for _ in range(4):
+        await node.step()
+    node.seen.clear()
+    await node.step()
+    assert not node.seen
+
+    await node.step(86_400_000)
+    assert node.seen == set(sent)
