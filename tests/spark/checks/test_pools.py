@@ -175,7 +175,7 @@ def test_order_is_that_of_the_other_queues(found):
 
 def test_report_begins_with_the_tenant_that_fared_worst(found, tmp_path):
     page = Path(write_report(found, str(tmp_path), title="t", command="c")).read_text()
-    pools = page.partition("<h2>Pools</h2>")[2].partition("</section>")[0]
+    pools = page.partition("<h2>Pools</h2>")[2].partition("</details>")[0]
 
     assert found.tables["pool_tenants"][0]["tenant"] == "starved"
     assert ">starved<" in pools and "<td>0.52</td>" in pools and "all are in pool_tenants/" in pools
