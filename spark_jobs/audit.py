@@ -48,7 +48,7 @@ from spark_jobs.common.staging import TIME_MS_MAX, is_small, materialize, union_
 from spark_jobs.journal.archive import is_archive
 from spark_jobs.journal.census_progress import CensusProgress
 from spark_jobs.journal.coverage import ARCHIVE_DELAY_MS, DELAY_MS, LEADING, Coverage, Delays, advance
-from spark_jobs.journal.integrity import NEVER_MS, Integrity, find_last_stop_ms
+from spark_jobs.journal.integrity import NEVER_MS, Gap, Integrity, find_last_stop_ms
 from spark_jobs.journal.reader import Journal, read_journal
 from spark_jobs.journal.renaming import rename_journal
 from spark_jobs.journal.tables import QUEUE, STORED, event_in, select_steps, sent_at_ms
@@ -169,6 +169,11 @@ def _cover_running_servers(journal: Journal, folders: Sequence[str], rules: Rule
 
 def _find_began_ms(journal: Journal) -> int:
     return Coverage(files=list(journal.summaries), gaps=journal.integrity.gaps).began_ms
+
+
+def _list_leading_gaps(integrity: Integrity, began_ms: int) -> list[Gap]:
+    """Lists the gaps of files that were deleted from the journal's beginning, for which a census can stand."""
+    return [gap for gap in integrity.gaps if gap.kind in LEADING and (gap.until_ms or NEVER_MS) <= began_ms]
 
 
 def _gather_evidence(journal: Journal, rules: Rules, *, has_store: bool) -> Evidence:
@@ -314,11 +319,9 @@ def _conclude(
         if window
         else journal.integrity
     )
-    if evidence.has_census and not integrity.pruned:  # A census stands for the days that were deleted.
-        later = [
-            gap for gap in integrity.gaps if gap.kind not in LEADING or (gap.until_ms or NEVER_MS) > evidence.began_ms
-        ]
-        integrity = replace(integrity, gaps=later)
+    is_shortened = evidence.has_census and not (integrity.pruned or rules.is_drained)
+    deleted = _list_leading_gaps(integrity, evidence.began_ms) if is_shortened else []
+    integrity = replace(integrity, gaps=[gap for gap in integrity.gaps if gap not in deleted])
     latest_ms, is_running = _find_latest_ms(journal, window, live), live is not None
     complete_ms = (
         live.complete_ms
@@ -343,6 +346,9 @@ def _conclude(
     )
     statement = build_statement(ledger, period, evidence, latest_ms, totals.of(Kind.LOST_TO_POP))
     verdict = require_accounted_time(verdict, statement.until_ms)
+    if deleted:
+        scope = f"the journal's first files are missing, so this verdict begins at {format_utc(evidence.began_ms)}"
+        verdict = replace(verdict, reasons=(*verdict.reasons, scope))
     if window:
         unread = [window.describe_unread(journal.unread)] if journal.unread else []
         if rules.gone_before_ms and not rules.queue_prefix:

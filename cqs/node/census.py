@@ -50,7 +50,8 @@ AFTER_GAP_S = 45.0
 """Where clocks may differ, a census is repeated after this time, so that it is later than a gap by every clock."""
 RETRY_S = 900.0
 """A failure is reported for so long, unless its shard is counted before."""
-_DAY_MS = 86_400_000
+_DAY_MS, _RELIST_MS = 86_400_000, 120_000
+"""All addresses are listed again so long after midnight UTC, when every server has begun a file of the new day."""
 _ROUND, _INVENTORY = "round", "inventory"
 """The subjects of a round's failures, which the looks between two rounds must not clear."""
 _log = structlog.get_logger("cqs.journal")
@@ -188,7 +189,7 @@ class CensusRecorder:
         self._has_inventory = True
 
     def _relist_daily(self) -> None:
-        day = self._engine.clock.now_ms() // _DAY_MS
+        day = (self._engine.clock.now_ms() - _RELIST_MS) // _DAY_MS
         for census in self._shards.values() if day != self._day else ():
             census.forget_records(are_dropped=False)
         self._day = day

@@ -81,6 +81,14 @@ def test_inventory_says_nothing_of_a_later_send_and_leaves_undecided_what_a_gap_
     assert judge([SENT], FIRST, EMPTIED, {}, doubts=[crash(200, 300)])["state"] == UNDECIDED
 
 
+def test_run_of_a_killed_server_ends_when_its_store_is_replaced():
+    others = EMPTIED, RESTARTED, EMPTIED._replace(node="b"), writer("a", "y", 150, 999)
+
+    ends = [Stores({"first": FIRST, "second": one}).find_replaced_ms("first") for one in others]
+
+    assert ends == [300_000, None, None, None]
+
+
 def test_records_of_many_queues_leave_no_uid_out():
     uids = range(1, 4 * QUEUES_MAX + 3, 2)
     inventories = [Recorded(1, "a", one) for one in build_inventories(1, dict.fromkeys(uids, (0, 1)))]
