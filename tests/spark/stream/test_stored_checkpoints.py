@@ -1,5 +1,7 @@
 """A stream that a release started goes on with its totals (`tests.compat.stream_sample`)."""
 
+import re
+
 import pytest
 
 from tests.compat.stored_suite import restrict
@@ -7,6 +9,7 @@ from tests.compat.stream_sample import DELAY_MS, copy_stream
 from tests.spark.streams import run
 
 LATER = ("version-2", "e94bc4af", "824d1d6e", "version-3", "version-4", "4d96ef32", "version-5", "25d5db66")
+FIRST_OPEN_MS = 1_790_000_000_012
 
 
 @pytest.mark.parametrize("release", ["f086ad4", *(pytest.param(name, marks=pytest.mark.extended) for name in LATER)])
@@ -19,9 +22,11 @@ def test_stream_continues_from_a_released_checkpoint(release, spark, tmp_path):
 
     assert (expected["totals"]["acknowledged"], expected["waiting"]) == (38, 3)
     assert [figures["statement"][name] for name in ("ended", "open", "lost")] == [34, 3, 1]
-    if release in ("version-4", "4d96ef32"):
-        # These claimed the open messages also for the last 70 s, whose records of what waits were not judged yet.
-        old = expected["statement"]
-        text = old["text"].replace("14:54", "14:53")
-        old |= {"judged_ms": old["until_ms"], "until_ms": old["until_ms"] - 70_000, "text": text}
+    if old := expected.get("statement"):
+        # Releases claimed the open messages without a census, by records of the oldest message alone.
+        unseen = " No census has shown the open messages of 3 queues since 2026-09-21 14:13."
+        old["text"] = re.sub(r"14:5\d", "14:13", old["text"]) + unseen
+        old |= {"judged_ms": old.get("judged_ms", old["until_ms"]), "until_ms": FIRST_OPEN_MS}
+        for window in old["windows"]:
+            window["verdict"] = window["verdict"].replace("proven", "pending")
     assert restrict(figures, expected) == expected
