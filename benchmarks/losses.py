@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import gzip
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Container, Iterable
 from contextlib import AsyncExitStack
 from functools import cache
 from pathlib import Path
@@ -37,9 +37,10 @@ async def remove_from_cassandra(options: Options, addresses: Collection[int]) ->
         return count
 
 
-def read_counted_ms(journals: Iterable[Path]) -> int:
+def read_counted_ms(journals: Iterable[Path], skipped: Container[Path] = ()) -> int:
     """Returns the time before which every loss shows in a census of these folders' closed files, or 0."""
-    return max((_read_file(path) for folder in journals for path in folder.glob("*.gz")), default=0)
+    paths = (path for folder in journals for path in folder.glob("*.gz") if path not in skipped)
+    return max(map(_read_file, paths), default=0)
 
 
 @cache

@@ -51,6 +51,7 @@ from spark_jobs.journal.coverage import ARCHIVE_DELAY_MS, DELAY_MS, LEADING, Cov
 from spark_jobs.journal.integrity import NEVER_MS, Gap, Integrity, find_last_stop_ms
 from spark_jobs.journal.reader import Journal, read_journal
 from spark_jobs.journal.renaming import rename_journal
+from spark_jobs.journal.set_backs import correct_steps
 from spark_jobs.journal.tables import QUEUE, STORED, event_in, select_steps, sent_at_ms
 from spark_jobs.stores.live import now_ms
 
@@ -203,7 +204,8 @@ def _judge(
 ) -> tuple[Judged, dict[str, int] | None]:
     """Returns the messages, and the signs of a missing node if they were looked for."""
     events = union_all(journal.events, journal.publishes) if journal.publishes else journal.events
-    steps = census.add_listed(select_steps(events), journal.summaries, evidence).selectExpr("*", "true AS is_new")
+    steps = correct_steps(select_steps(events), journal.set_backs)
+    steps = census.add_listed(steps, journal.summaries, evidence).selectExpr("*", "true AS is_new")
     signs: dict[str, int] = {}
     if any(file.retried_ms for file in journal.summaries):
         steps = union_all(steps, pair_copies(journal.events.selectExpr("*", "true AS is_new"), stage))

@@ -82,7 +82,7 @@ class Writer:
         """Whether the file should be closed: it is full, or it is old and has more than its opening line. A heartbeat
         counts as a line, since only finished files tell the streaming audit that time has passed."""
         happened = self._counts.total() - 1
-        is_old = self._clock.now_ms() - self._opened_ms >= self._file_age_ms
+        is_old = not 0 <= self._clock.now_ms() - self._opened_ms < self._file_age_ms
         return self._fd >= 0 and (self._bytes >= self._file_bytes_max or (is_old and happened > 0))
 
     def close(self, *, is_last: bool = False, is_recovered: bool = False) -> None:

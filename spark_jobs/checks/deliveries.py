@@ -65,7 +65,7 @@ def check_deliveries(history: History, evidence: Evidence) -> Iterator[Finding]:
         if gone and order_of(gone) < order_of(step):
             if step.incarnation == gone.incarnation and step.number < gone.number:
                 message.stepped_ms = at_ms - gone.at_ms
-            if at_ms > gone.at_ms + skew_ms:
+            elif at_ms > gone.at_ms + skew_ms:
                 reason, judged = DELETED, _judge(Kind.RESURRECTED, step, gone, evidence)
                 yield history.note(Kind.RESURRECTED, at_ms, judged, f"gone at {format_exactly(gone.at_ms)}")
         elif previous and at_ms + skew_ms < previous.hidden_until_ms and not _is_shown(history, at_ms, skew_ms):

@@ -187,7 +187,7 @@ def list_timeline(history: History, skew_ms: int) -> Iterator[TimelineStep]:
 def select_timeline(messages: DataFrame) -> DataFrame:
     """Selects the steps of FIFO messages, each with what a finding says of its message."""
     own = *QUEUE, "shard", "generation", "tenant", "run", "address", "message_id", "window_ms"
-    return messages.selectExpr(*own, "last_received_ms", "is_missing", "missing_ms", "is_closed", "inline(timeline)")
+    return messages.selectExpr(*own, "last_received_ms", "seen_ms", "is_missing", "is_closed", "inline(timeline)")
 
 
 def check_timeline(line: DataFrame, early_ms: int, evidence: Evidence | None = None) -> DataFrame:
@@ -205,9 +205,9 @@ def check_timeline(line: DataFrame, early_ms: int, evidence: Evidence | None = N
 
 
 def _check_group(steps: Iterable[_Row], early_ms: int, evidence: Evidence | None) -> Iterator[_Row]:
-    """Yields a finding for each wrong delivery of one FIFO group. A message that is gone, or may have ended in a gap,
-    is overtaken once, and not by every later delivery. One finding stands for all that a delivery overtook, so
-    `is_other_closed` holds only if each of them is closed."""
+    """Yields a finding for each wrong delivery of one FIFO group. A message that is gone counts as overtaken only
+    if it was seen afterwards. One that may have ended in a gap is overtaken once, and not by every later delivery. One
+    finding stands for all that a delivery overtook, so `is_other_closed` holds only if each of them is closed."""
     group, fields_of = GroupChecker(early_ms), itemgetter(*GroupEvent._fields)
     latest: dict[str, _Row] = {}
     for step in steps:
@@ -220,19 +220,26 @@ def _check_group(steps: Iterable[_Row], early_ms: int, evidence: Evidence | None
             found.append(step | {"kind": kind, "at_ms": entry.time_ms, "amount": 1, "detail": detail})
             if evidence is not None:
                 found[-1] |= _judge(kind, step, other, evidence, is_repeat=sequence > entry.sequence)
-                is_silent = (other["last_received_ms"] or 0) < entry.time_ms
+                is_silent, is_unseen = ((other[name] or 0) < entry.time_ms for name in ("last_received_ms", "seen_ms"))
                 is_in_gap = found[-1]["status"] is Status.UNDECIDED and found[-1]["cause"] not in (CLOCKS, MISSING_NODE)
                 if is_silent and (other["is_missing"] or is_in_gap):
                     group.step(entry._replace(event=EventName.DOUBTFUL, address=other["address"]))
                     wrong = group.check(entry)
-                    is_long_gone = entry.time_ms > (other["missing_ms"] or NEVER_MS) + LOGGED_LATE_MS
-                    if other["is_missing"] and (is_in_gap or is_long_gone):
+                    if other["is_missing"] and (is_unseen or is_in_gap):
                         found.pop()  # The finding about the missing message says all that is known.
+                elif is_unseen and _awaits_census(found[-1], other, evidence):
+                    found[-1]["status"] = Status.PENDING
         if found:
             worst = min(found, key=lambda one: one.get("status") is not Status.VIOLATION)
             yield worst | {"is_other_closed": all(one.get("is_other_closed") for one in found)}
         if not group.is_unfinished(entry.address):
             del latest[entry.address]
+
+
+def _awaits_census(finding: _Row, other: _Row, evidence: Evidence) -> bool:
+    """Returns whether a census that is still to come may show that the other message was lost, and not overtaken."""
+    is_coming = evidence.settled_ms < NEVER_MS and evidence.counted_ms <= finding["at_ms"]
+    return is_coming and finding["status"] is Status.VIOLATION and not other["is_closed"]
 
 
 def _judge(kind: Kind, step: _Row, other: _Row, evidence: Evidence, *, is_repeat: bool) -> _Row:

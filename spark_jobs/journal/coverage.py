@@ -26,7 +26,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from posixpath import basename
-from typing import Self, TypeVar
+from typing import Any, Self, TypeVar
 from urllib.parse import unquote
 
 import msgspec
@@ -54,6 +54,7 @@ from spark_jobs.journal.integrity import (
     find_run_ids,
 )
 from spark_jobs.journal.pruning import HELD_MS, RETENTION_MS
+from spark_jobs.journal.set_backs import SetBack, correct_files
 
 DELAY_MS = 1_200_000
 """The default delay for directories. It is twice the age at which a node finishes a file: lines that are one file
@@ -70,6 +71,7 @@ UNNAMED_MS_MAX = 1_500_000
 """In this time every journal names each running server twice (`cqs.node.runs.REPEAT_S`)."""
 LEADING = GapKind.MISSING, GapKind.NO_PREDECESSOR
 """The kinds of gaps that a journal begins with if its first files were removed."""
+_PAST_TIMES = ("latest_ms", "mark_ms", "settled_ms", "complete_ms", "was_recorded_ms", "active_ms", "waiting_since_ms")
 
 
 @dataclass(frozen=True, slots=True)
@@ -253,6 +255,19 @@ def rewind(then: C, delays: Delays, clock_ms: int) -> C:
         was_recorded_ms=0,
         active_ms=clock_ms,
         forgotten_ms=min(then.forgotten_ms, clock_ms),
+    )
+
+
+def set_back(then: C, change: SetBack) -> C:
+    """Converts the coverage's times to a clock that has just been set back."""
+    times: dict[str, Any] = {name: change.correct(getattr(then, name)) for name in _PAST_TIMES}
+    marks = tuple((change.correct(at_ms), change.correct(counted_ms)) for at_ms, counted_ms in then.census.marks)
+    return replace(
+        then,
+        **times,
+        files=correct_files(then.files, [change]),
+        faults=list(map(change.correct_fault, then.faults)),
+        census=replace(then.census, marks=marks, busy_ms=change.correct(then.census.busy_ms)),
     )
 
 

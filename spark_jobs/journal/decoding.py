@@ -27,7 +27,7 @@ from cqs.audit.runs import decode_runs, encode_runs, keep_latest
 from cqs.events import COLUMNS, VERSION, EventName, Line
 from spark_jobs.journal.census_progress import hash_census
 from spark_jobs.journal.files import RECORDER_EVENTS
-from spark_jobs.journal.integrity import FileSummary
+from spark_jobs.journal.integrity import FileSummary, thin_times
 from spark_jobs.journal.tables import EVENTS
 
 SUMMARY, BAD = "summary", "bad line"
@@ -78,6 +78,7 @@ def _to_batch(lines: list[_Line]) -> pa.RecordBatch:
 def _decode_file(path: str, content: bytes) -> Iterator[_Line]:
     """Yields its lines other than the recorder's own, and then a summary for each incarnation in it."""
     writers: dict[tuple[str, str], SimpleNamespace] = defaultdict(lambda: SimpleNamespace(**asdict(FileSummary(path))))
+    times: dict[tuple[str, str], list[tuple[int, int]]] = defaultdict(list)
     whole = {"bad": 0, "is_torn": False, "version": VERSION}
     is_packed = path.endswith(".gz") or content.startswith(_GZIP)
     is_growing = path.endswith(".open") and not is_packed
@@ -87,6 +88,7 @@ def _decode_file(path: str, content: bytes) -> Iterator[_Line]:
             if line := _parse(text := raw.removesuffix(b"\n")):
                 _count_line(writers[line["node"], line["incarnation"]], line, text)
                 if line["event"] not in RECORDER_EVENTS:
+                    times[line["node"], line["incarnation"]] += _list_times(line)
                     yield line
             else:
                 whole |= {"bad": whole["bad"] + 1, "version": _read_foreign_version(text) or whole["version"]}
@@ -95,7 +97,14 @@ def _decode_file(path: str, content: bytes) -> Iterator[_Line]:
         whole["is_torn"] = True
     for node, incarnation in list(writers) or [("", "")]:
         summary = vars(writers[node, incarnation]) | whole | {"node": node, "incarnation": incarnation}
+        summary["times"] = thin_times(sorted(times[node, incarnation]))
         yield {"event": SUMMARY, "number": [0], "reason": [msgspec.json.encode(summary).decode()]}
+
+
+def _list_times(line: _Line) -> Iterable[tuple[int, int]]:
+    """Returns the numbers and times of a line's events; only the first and the last if they have one time."""
+    numbers, times = line["number"], line["at_ms"]
+    return zip(numbers, times, strict=True) if len(times) > 1 else ((numbers[0], times[0]), (numbers[-1], times[0]))
 
 
 def _parse(text: bytes) -> _Line | None:

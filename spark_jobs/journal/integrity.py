@@ -18,6 +18,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
+from itertools import pairwise
 
 from cqs.audit.faults import Fault
 from cqs.audit.inventory import Inventory
@@ -129,6 +130,8 @@ class FileSummary:
     inventories: tuple[tuple[int, Inventory], ...] = ()
     """Each inventory, with its time."""
     faults: tuple[Fault, ...] = ()
+    times: tuple[tuple[int, int], ...] = ()
+    """The number and the time of the server's first and last events, and of those between which its clock went back."""
     version: int = VERSION
     """The version of the journal's format. It differs from VERSION if a bad line claims another."""
 
@@ -388,7 +391,14 @@ def _joined(before: FileSummary, file: FileSummary) -> FileSummary:
         told_ms=file.told_ms or before.told_ms,
         run=file.run or before.run,
         store=file.store or before.store,
+        times=thin_times([*before.times, *file.times]),
     )
+
+
+def thin_times(times: Sequence[tuple[int, int]]) -> tuple[tuple[int, int], ...]:
+    """Returns `FileSummary.times`, given the numbers and times of events in order."""
+    turns = (one for pair in pairwise(times) if pair[0][1] > pair[1][1] for one in pair)
+    return tuple(sorted({*times[:1], *turns, *times[-1:]}))
 
 
 def _without_copies(group: Iterable[FileSummary]) -> tuple[list[FileSummary], list[FileSummary], bool]:

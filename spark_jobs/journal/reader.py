@@ -19,6 +19,7 @@ from spark_jobs.journal.compaction import compact
 from spark_jobs.journal.integrity import FileSummary, Integrity, check_integrity
 from spark_jobs.journal.pruning import EVERYTHING, SkippedFiles, TimeRange, prune_files
 from spark_jobs.journal.recent import list_uploads
+from spark_jobs.journal.set_backs import SetBack, correct_files, find_set_backs
 from spark_jobs.journal.tables import DEFAULTS, EVENTS, event_in
 
 _PATTERNS = ("*.jsonl.open", "*.jsonl.gz", "*.jsonl")
@@ -44,6 +45,8 @@ class Journal:
     """The events of publishes, which are not among `events`; None if there are none."""
     lines: DataFrame | None = None
     summaries: Sequence[FileSummary] = ()
+    set_backs: Sequence[SetBack] = ()
+    """Where a clock was set back. The times of `summaries` are corrected for that, and those of the events are not."""
 
 
 def read_journal(
@@ -63,7 +66,8 @@ def read_journal(
             raise JobError(describe_unreadable(path, error))
     if not files.find(table, "hour=*"):
         parquet.write_table(f"{table}/{parquet.NO_HOUR}", parquet.add_timestamps(EVENTS, "time").empty_table())
-    summaries = [*read.summaries, *map(FileSummary, read.failed)]
+    set_backs = find_set_backs(read.summaries)
+    summaries = [*correct_files(read.summaries, set_backs), *map(FileSummary, read.failed)]
     written, lines = [file for file in summaries if file.node], read.events.fillna(DEFAULTS)
     return Journal(
         select_events(lines),
@@ -76,6 +80,7 @@ def read_journal(
         publishes=lines.where(event_in(EventName.PUBLISHED)) if any(file.published for file in written) else None,
         lines=lines,
         summaries=summaries,
+        set_backs=set_backs,
     )
 
 

@@ -154,7 +154,7 @@ def select_steps(events: DataFrame) -> DataFrame:
 def _select_records(events: DataFrame) -> DataFrame:
     """Selects the steps MISSING and CENSUS. They have a branch of their own, since `explode` on every event is slow."""
     return events.where(f"{event_in(EventName.ALIVE)} AND (missing != '' OR census != '')").selectExpr(
-        *(*QUEUE, "generation", "shard", "incarnation", "at_ms", "census"),
+        *(*QUEUE, "generation", "shard", "incarnation", "number", "at_ms", "census"),
         "explode(split(missing, ' ')) AS address",
         f"if(missing != '', '{MISSING}', '{CENSUS}') AS event",
     )

@@ -47,6 +47,7 @@ from spark_jobs.common.staging import (
     write_parquet,
 )
 from spark_jobs.journal.coverage import Delays
+from spark_jobs.journal.set_backs import SetBack, correct_steps
 from spark_jobs.journal.tables import CHANGES, TIME_MS, Step, event_in, to_arrow
 from spark_jobs.stream import backlog, entries
 from spark_jobs.stream.checkpoint import VERSION, StateDirectory, StateMetadata
@@ -87,6 +88,8 @@ class Batch:
     now: StateMetadata
     delays: Delays
     tables: TableChanges
+    set_backs: Sequence[SetBack] = ()
+    """The changes of a clock that the new events show, for which the old steps are not yet corrected."""
 
     @property
     def stage(self) -> str:
@@ -123,7 +126,7 @@ class Batch:
         self, new: DataFrame, late: Sequence[Span], resize: Callable[[int], None]
     ) -> tuple[DataFrame, DataFrame | None]:
         """Returns the steps of new and open messages, and the index of those that stay parked, if there is one."""
-        old, parked, taken = read_steps(self.before, self.then.version), None, []
+        old, parked, taken = correct_steps(read_steps(self.before, self.then.version), self.set_backs), None, []
         resize(count := self.before.count("open") + self.before.count("queues"))
         if self.then.has_backlog:
             parked = self.before.read("backlog", backlog.INDEX).fillna({"is_known": True})
@@ -196,18 +199,19 @@ class Batch:
 
     def _find(self, judged: Judged, parked: DataFrame | None, prior: DataFrame | None) -> tuple[DataFrame, DataFrame]:
         """Returns the messages and their findings. A FIFO finding is about two messages, the delivered one and the
-        overtaken one. It no longer changes once the overtaken message is closed. While it is undecided and that message
-        is open, the delivered message stays open too."""
+        overtaken one. It no longer changes once the overtaken message is closed. While it is undecided or pending and
+        that message is open, the delivered message stays open too."""
         if "has_fifo" not in judged.features:
             return judged.messages, judged.select_findings()
         messages, unfinished = judged.messages, [backlog.select_unfinished(parked)] if parked else []
         found = materialize(judged.select_findings(*unfinished), f"{self.stage}/findings", is_lazy=True)
         prior = prior or local_frame(self.here.spark, [], to_spark(FINDINGS))
-        if union_all(found, prior).where(f"other != '' AND status != '{Status.PENDING}'").isEmpty():
+        if union_all(found, prior).where(f"other != '' AND (status != '{Status.PENDING}' OR is_closed)").isEmpty():
             return messages, found
         kept = prior.where("other != ''").join(messages.selectExpr("address AS other"), "other", "left_anti")
         kept = kept.join(found.where("other != ''"), ["address", "at_ms"], "left_anti")
-        held = found.where(f"status = '{Status.UNDECIDED}' AND NOT is_other_closed").selectExpr("address", "1 AS held")
+        is_unsure = f"status IN ('{Status.UNDECIDED}', '{Status.PENDING}')"
+        held = found.where(f"{is_unsure} AND NOT is_other_closed").selectExpr("address", "1 AS held")
         messages = messages.join(held.distinct(), "address", "left")
         messages = materialize(
             messages.withColumn("is_closed", F.expr("is_closed AND held IS NULL")).drop("held"), f"{self.stage}/held"

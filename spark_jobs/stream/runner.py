@@ -12,6 +12,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import reduce
 from time import sleep, time
 
 from pyspark.sql import DataFrame, SparkSession
@@ -33,6 +34,7 @@ from spark_jobs.journal.compaction import Compacted, compact, summarize_files
 from spark_jobs.journal.coverage import Delays
 from spark_jobs.journal.files import find_abandoned_files
 from spark_jobs.journal.integrity import FileSummary, Gap, GapKind, select_unread
+from spark_jobs.journal.set_backs import correct_files, correct_steps, follow_set_backs
 from spark_jobs.journal.tables import CENSUS, DEFAULTS, event_in, select_steps
 from spark_jobs.stream import backlog
 from spark_jobs.stream.batch import Batch
@@ -122,6 +124,7 @@ class Stream:
             now = self._advance(then, [*self._idle.values(), *read], {})
             is_quiet = len(read) == len(new) and not any(then.census.has_news(file) or file.bad for file in read)
             is_same = (now.list_doubts(), now.faults) == (then.list_doubts(), then.faults)
+            is_same &= not follow_set_backs(then.files, [*self._idle.values(), *read])[1]
             if is_at_rest and is_quiet and is_same and now.latest_ms < then.latest_ms + IDLE_MS_MAX:
                 self._idle |= {file.path: file for file in read}
                 return self._publish(now)
@@ -150,12 +153,14 @@ class Stream:
         if any(file.bad for file in read.summaries):
             write_parquet(read.bad, f"{tables.new}/bad_lines/batch={here.number}")
         new, clock_ms = select_unread(then.files, read.summaries), _read_clock_ms()
+        set_backs, noticed = follow_set_backs(then.files, new)
+        then, new = reduce(coverage.set_back, noticed, then), correct_files(new, set_backs)
         late = [(one.first_ms, one.active_ms) for one in new if one.active_ms and one.first_ms <= then.settled_ms]
-        steps = select_steps(read.events.fillna(DEFAULTS))
+        steps = correct_steps(select_steps(read.events.fillna(DEFAULTS)), set_backs)
         if pairs := pair_new_copies(tables, read.events, new, then.files, delays.skew_ms):
             steps = union_all(steps, pairs)
         steps = _clamp_times(steps, clock_ms, delays.limit_ms(clock_ms))
-        batch = Batch(self._directory, here, then, self._advance(then, new, read.failed), delays, tables)
+        batch = Batch(self._directory, here, then, self._advance(then, new, read.failed), delays, tables, noticed)
         steps = add_listed(steps, new, batch.now.to_evidence(delays))
         now = batch.run(
             steps, late, lambda old: fit_session(self._spark, self._job, old + sum(one.lines for one in new))

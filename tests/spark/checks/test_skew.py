@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from msgspec.structs import replace
 from pyspark.sql import SparkSession
 
 from cqs.ids import text_of
@@ -57,10 +58,11 @@ def test_deletes_of_a_node_whose_clock_is_behind_are_no_faults(spark: SparkSessi
 
 
 def test_clock_that_went_back_is_seen(spark: SparkSession, tmp_path: Path) -> None:
-    """A server records a delete after the receive, with an earlier time."""
+    """A server records a delete after the receive, with an earlier time. Another one serves too."""
     golden = Golden(tmp_path / "journal", seed=2)
-    golden.journals = golden.journals[:1]
-    orders = golden.queue("orders")
+    orders, other = golden.queue("orders"), golden.journals.pop()
+    other.received_nothing(orders)
+    other.finish()
     first, again = golden.send(orders, 2)
     golden.consume(orders, again)
     golden.receive(orders, again)
@@ -71,7 +73,40 @@ def test_clock_that_went_back_is_seen(spark: SparkSession, tmp_path: Path) -> No
 
     judged = follow(spark, tmp_path)
 
-    assert count("resurrected", judged) == 2
+    assert count("resurrected", judged) == 1
     assert judged.skew_ms == 500
     stepped = {row.address: row.stepped_ms for row in judged.messages.collect()}
     assert stepped == {text_of(first.address): 500, text_of(again.address): None}
+
+
+def test_clock_of_a_single_server_that_went_back_hides_and_invents_nothing(spark: SparkSession, tmp_path: Path) -> None:
+    """It also has two FIFO messages that are overtaken and lost, of which one was seen in between."""
+    golden = Golden(tmp_path / "journal", seed=2)
+    golden.journals = golden.journals[:1]
+    orders, payments, purged = map(golden.queue, ("orders", "payments.fifo", "purged"))
+    plain, resurrected, early = golden.send(orders, 3)
+    in_order, swapped, headless, seen = (golden.send(payments, 2, group) for group in "abcd")
+    golden.send(purged, 1)
+    golden.consume(orders, resurrected)
+    golden.receive(orders, plain, early)
+    golden.consume(payments, in_order[0])
+    golden.tick(-10_000)
+    golden.node.deleted(orders, [plain.address])
+    golden.node.purged(replace(purged, generation=1))
+    golden.receive(orders, resurrected, early)
+    for message in (in_order[1], *reversed(swapped), headless[1], seen[1]):
+        golden.consume(payments, message)
+    golden.receive(payments, seen[0])
+    golden.tick()
+    golden.node.record_missing(payments, [headless[0].address, seen[0].address])
+    golden.close()
+
+    judged = follow(spark, tmp_path)
+
+    violations = [(row.address, row.kind) for row in judged.select_findings().where("status = 'violation'").collect()]
+    planted = (
+        *((resurrected, "resurrected"), (early, "hidden too short"), (swapped[1], "fifo order")),
+        *((headless[0], "lost"), (seen[0], "lost"), (seen[1], "fifo order")),
+    )
+    assert sorted(violations) == [(text_of(message.address), kind) for message, kind in planted]
+    assert judged.skew_ms == 0

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import random
 import time
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 
 from benchmarks.losses import read_counted_ms
 from cqs import ids
@@ -28,16 +28,19 @@ NOTICE_S_MAX = 300
 _BEHIND = ("behind", "purged", "deleted", "expired")
 
 
-def play(servers: Servers, seed: int) -> Ledger:
-    """Plays the scenario, and stops the servers."""
+def play(servers: Servers, seed: int, story: Callable[[Scenario], None]) -> Ledger:
+    """Plays a scenario, such as `Scenario.play`, and stops the servers."""
     with Client([node.endpoint for node in servers.nodes], attempts=20, zero_hop=False) as client:
-        scenario = _Scenario(servers, client, random.Random(seed))
-        scenario.play()
+        scenario = Scenario(servers, client, random.Random(seed))
+        story(scenario)
+        scenario.ledger.stored = set(scenario.export_all())
     servers.stop()
     return scenario.ledger
 
 
-class _Scenario:
+class Scenario:
+    """Acts on servers, and keeps the ledger."""
+
     def __init__(self, servers: Servers, client: Client, rng: random.Random) -> None:
         self.servers, self.client, self.rng, self.ledger = servers, client, rng, Ledger()
 
@@ -55,22 +58,32 @@ class _Scenario:
         client.set_queue_attributes(expired, {"MessageRetentionPeriod": "60"})
         self.wait_for_census()
         wait_until(lambda: not (self.poll(expired) or self.export("expired")), NOTICE_S_MAX, pause_s=1)
-        self.ledger.stored = {address for url in client.list_queues() for address in self.export(url)}
 
     def kill_under_traffic(self) -> None:
         """Rows vanish just before each kill, and move tasks run during all but the last."""
-        traffic, ledger = Traffic(self.client, self.ledger), self.ledger
+        traffic = Traffic(self.client, self.ledger)
         with traffic.running([node.endpoint for node in self.servers.nodes], self.rng):
             for left in reversed(range(KILLS)):
                 traffic.wait_for_progress()
-                wait_until(lambda: all(own.difference(ledger.removed) for own in traffic.resting.values()))
-                self.remove({name: self.choose(own, 1) for name, own in traffic.resting.items()})
-                for name in DEAD_LETTERS.values():
-                    if left and not self.is_moving(name):
-                        self.client.start_message_move_task(source_arn=self.client.queue_arn(name))
+                self.remove_resting(traffic)
+                if left:
+                    self.start_moves()
                 time.sleep(self.rng.uniform(0, 0.1))
                 self.servers.kill_and_restart(self.rng, with_recorder=left % 2 == 0)
             traffic.wait_for_progress()
+        self.finish_moves()
+
+    def remove_resting(self, traffic: Traffic) -> None:
+        wait_until(lambda: all(own.difference(self.ledger.removed) for own in traffic.resting.values()))
+        self.remove({name: self.choose(own, 1) for name, own in traffic.resting.items()})
+
+    def start_moves(self) -> None:
+        for name in DEAD_LETTERS.values():
+            if not self.is_moving(name):
+                self.client.start_message_move_task(source_arn=self.client.queue_arn(name))
+
+    def finish_moves(self) -> None:
+        """Waits for the move tasks, and then gives each dead-letter queue a message."""
         wait_until(lambda: not any(map(self.is_moving, DEAD_LETTERS.values())), NOTICE_S_MAX, pause_s=1)
         for source, name in DEAD_LETTERS.items():
             url = self.client.queue_url(source)
@@ -87,7 +100,9 @@ class _Scenario:
 
     def fill(self, name: str, count: int, dead_letters: str = "") -> list[str]:
         url = create_queue(self.client, name, dead_letters)
-        sent = [self.client.send_message(url, str(number)).message_id for number in range(count)]
+        group = "one" if name.endswith(".fifo") or name == "pool" else None
+        bodies = [str(self.rng.getrandbits(64)) for _ in range(count)]
+        sent = [self.client.send_message(url, body, message_group_id=group).message_id for body in bodies]
         self.ledger.acknowledged.update(sent)
         return sent
 
@@ -97,8 +112,15 @@ class _Scenario:
     def remove(self, by_queue: dict[str, list[str]]) -> None:
         chosen = {address: name for name, addresses in by_queue.items() for address in addresses}
         assert self.servers.remove([ids.parse(address) for address in chosen]) == len(chosen), chosen
-        self.ledger.removed |= chosen
-        self.ledger.removed_ms |= dict.fromkeys(chosen, time.time() * 1_000)
+        self.note_lost(chosen)
+
+    def note_lost(self, queues: dict[str, str]) -> None:
+        self.ledger.removed |= queues
+        self.ledger.removed_ms |= dict.fromkeys(queues, self.servers.read_clock_ms())
+
+    def export_all(self) -> dict[str, str]:
+        """Returns the queue of each address that the store has."""
+        return {address: url.rpartition("/")[2] for url in self.client.list_queues() for address in self.export(url)}
 
     def export(self, queue: str) -> list[str]:
         """Returns the addresses that the store has of a queue."""
@@ -121,5 +143,7 @@ class _Scenario:
         wait_until(lambda: self.poll(source_url) or len(self.export(name)) >= count)
 
     def wait_for_census(self) -> None:
-        now_ms = time.time() * 1_000
-        wait_until(lambda: read_counted_ms(self.servers.journals) > now_ms, NOTICE_S_MAX, pause_s=0.5)
+        """Files that are already begun don't count, since they may be of a clock that has been set back."""
+        now_ms, journals = self.servers.read_clock_ms(), self.servers.journals
+        begun = {path.with_suffix(".gz") for folder in journals for path in folder.iterdir()}
+        wait_until(lambda: read_counted_ms(journals, begun) > now_ms, NOTICE_S_MAX, pause_s=0.5)

@@ -7,6 +7,7 @@ import os
 import random
 import signal
 import sqlite3
+import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass
@@ -36,6 +37,30 @@ class Servers:
     @property
     def journals(self) -> list[Path]:
         return [node.folder / "journal" for node in self.nodes]
+
+    @property
+    def _offset_file(self) -> Path:
+        return self.nodes[0].folder.parent / "clock"
+
+    def read_clock_ms(self) -> float:
+        return (time.time() + (int(self._offset_file.read_text()) if self._offset_file.exists() else 0)) * 1_000
+
+    def set_clock(self, offset_s: int) -> None:
+        """Sets the servers' clock so far from the right time. After the first call, they have to be started again."""
+        (new := self._offset_file.with_suffix(".new")).write_text(f"{offset_s:+}")
+        new.replace(self._offset_file)
+        paths = filter(None, (str(Path(__file__).with_name("stepped_clock")), os.environ.get("PYTHONPATH")))
+        environment = {"PYTHONPATH": os.pathsep.join(paths), "CLOCK_OFFSET_FILE": str(self._offset_file)}
+        for node in self.nodes:
+            node.environment |= environment
+
+    @contextmanager
+    def stopped(self) -> Iterator[None]:
+        self.stop()
+        yield
+        for node in self.nodes:
+            node.launch()
+        self.wait_for_ready()
 
     def kill_and_restart(self, rng: random.Random, *, with_recorder: bool) -> None:
         """Of a pair, it kills the active server."""
