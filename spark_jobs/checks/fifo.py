@@ -10,7 +10,8 @@ a finish counts from `skew_ms` before its logged time, so on the timeline it may
 followed by up to twice that. A delete counts from when it began, because it is logged after the cache has answered: the
 next message may be taken before that. A receive that finds the first message dead or expired delivers the next one, and
 the move or expiry is logged when it is done: it counts from LOGGED_LATE_MS before that, but not from before the message
-was visible. The state is the unfinished messages of one group, about 200 bytes per message.
+was visible. It also counts if it was logged before the delivery was, since the clock may have jumped in that call.
+The state is the unfinished messages of one group, about 200 bytes per message.
 
 Each finding is about two messages, so the stream can check any part of a group that has both.
 """
@@ -187,7 +188,8 @@ def list_timeline(history: History, skew_ms: int) -> Iterator[TimelineStep]:
 def select_timeline(messages: DataFrame) -> DataFrame:
     """Selects the steps of FIFO messages, each with what a finding says of its message."""
     own = *QUEUE, "shard", "generation", "tenant", "run", "address", "message_id", "window_ms"
-    return messages.selectExpr(*own, "last_received_ms", "seen_ms", "is_missing", "is_closed", "inline(timeline)")
+    times = "last_received_ms", "seen_ms", "coalesce(moved_ms, expired_ms) AS removed_ms"
+    return messages.selectExpr(*own, *times, "is_missing", "is_closed", "inline(timeline)")
 
 
 def check_timeline(line: DataFrame, early_ms: int, evidence: Evidence | None = None) -> DataFrame:
@@ -216,6 +218,10 @@ def _check_group(steps: Iterable[_Row], early_ms: int, evidence: Evidence | None
         while wrong:
             kind, sequence = wrong.pop()
             other = latest[group.get_address(sequence)]
+            if kind is Kind.FIFO_ORDER and (other.get("removed_ms") or NEVER_MS) <= step["at_ms"]:
+                group.step(entry._replace(event=EventName.DOUBTFUL, address=other["address"]))
+                wrong = group.check(entry)
+                continue
             detail = f"sequence number {sequence} was {'unfinished' if kind is Kind.FIFO_ORDER else 'held'}"
             found.append(step | {"kind": kind, "at_ms": entry.time_ms, "amount": 1, "detail": detail})
             if evidence is not None:

@@ -79,13 +79,14 @@ def test_clock_that_went_back_is_seen(spark: SparkSession, tmp_path: Path) -> No
     assert stepped == {text_of(first.address): 500, text_of(again.address): None}
 
 
-def test_clock_of_a_single_server_that_went_back_hides_and_invents_nothing(spark: SparkSession, tmp_path: Path) -> None:
-    """It also has two FIFO messages that are overtaken and lost, of which one was seen in between."""
+def test_clock_of_a_single_server_that_went_back_hides_and_invents_nothing(spark, tmp_path, monkeypatch) -> None:
+    """It also has two FIFO messages that are overtaken and lost, of which one was seen in between. In the end, the
+    clock jumps ahead during a receive that passes over an expired message."""
     golden = Golden(tmp_path / "journal", seed=2)
     golden.journals = golden.journals[:1]
     orders, payments, purged = map(golden.queue, ("orders", "payments.fifo", "purged"))
     plain, resurrected, early = golden.send(orders, 3)
-    in_order, swapped, headless, seen = (golden.send(payments, 2, group) for group in "abcd")
+    in_order, swapped, headless, seen, expiring = (golden.send(payments, 2, group) for group in "abcde")
     golden.send(purged, 1)
     golden.consume(orders, resurrected)
     golden.receive(orders, plain, early)
@@ -99,6 +100,12 @@ def test_clock_of_a_single_server_that_went_back_hides_and_invents_nothing(spark
     golden.receive(payments, seen[0])
     golden.tick()
     golden.node.record_missing(payments, [headless[0].address, seen[0].address])
+    with monkeypatch.context() as patch:
+        patch.setattr(golden.node, "received", lambda *args, **kwargs: None)
+        taken = golden.receive(payments, expiring[1])
+    golden.tick(60_000)
+    golden.node.expired(payments, [expiring[0].address])
+    golden.node.received(payments, taken, is_from_store=False)
     golden.close()
 
     judged = follow(spark, tmp_path)

@@ -93,6 +93,15 @@ def test_old_file_is_finished_unless_nothing_was_told(tmp_path: Path) -> None:
     assert [file.is_finished for file in find_files(tmp_path)] == [True, False]
 
 
+def test_file_is_finished_when_the_clock_is_set_back_before_its_start(tmp_path: Path) -> None:
+    bench = JournalBench(tmp_path, file_age_ms=60_000)
+    bench.send("x")
+    bench.clock.advance_ms(-1)
+    bench.flush()
+
+    assert [file.is_finished for file in find_files(tmp_path)].count(True) == 1
+
+
 def test_file_of_a_dead_process_is_finished_without_a_closing_line(tmp_path: Path) -> None:
     dead = JournalBench(tmp_path)
     dead.send("x")
