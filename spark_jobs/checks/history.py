@@ -103,8 +103,6 @@ class Message(msgspec.Struct, kw_only=True, gc=False):
     window_ms: int = 0
     last_ms: int = 0
     last_received_ms: int | None = None
-    seen_ms: int | None = None
-    """When a FIFO message was last known to exist."""
     stepped_ms: int | None = None
     """How far a server's clock seems to have stepped back: it logged the message's end after a delivery, but dated it
     so much earlier."""
@@ -130,7 +128,7 @@ class Message(msgspec.Struct, kw_only=True, gc=False):
     incarnation: str = ""
     """The journal that first reported it, which tells its store."""
     seen_ms: int | None = None
-    """When an open message was last known to exist."""
+    """When an open or a FIFO message was last known to exist."""
     redeliveries: list[Repeat] = []
     findings: list[Finding] = []
     timeline: list[TimelineStep] = []
@@ -260,8 +258,6 @@ class History:
             moved_ms=ends.get(EventName.MOVED),
             last_ms=max(max(step.at_ms, step.received_ms) for step in self.steps),
         )
-        if message.is_fifo:
-            message.seen_ms = max((step.time_ms for step in self.sightings), default=None)
         if message.is_pool:
             message.tenant = message.tenant.partition("/")[0]  # `cqs.pool.tenant_of`
         if self.sends:

@@ -53,8 +53,8 @@ def judge_message(steps: Iterable[Step], queues: Mapping[int, QueueFacts], evide
     elif message.is_followed:
         has_ended = message.fate or message.is_missing or any(one.kind is Kind.LOST_TO_POP for one in found)
         message.state = "ended" if has_ended else "open"
-        if not has_ended:
-            message.seen_ms = max([message.sent_ms or history.address_ms, *(one.time_ms for one in history.sightings)])
+    if message.state == "open" or message.is_fifo:
+        message.seen_ms = max([message.sent_ms or history.address_ms, *(one.time_ms for one in history.sightings)])
     if found and (window := evidence.window):
         is_active = any(step.at_ms in window for step in (*history.changes, *history.select(EventName.GIVEN_BACK)))
         restricted = (restrict_finding(one, window, history.address_ms, is_active=is_active) for one in found)

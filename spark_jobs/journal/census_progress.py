@@ -16,6 +16,7 @@ from cqs.audit.census import MINUTE_MS, Census
 from spark_jobs.checks.stores import Recorded, Stores, Writer
 from spark_jobs.journal.integrity import NEVER_MS, FileSummary
 from spark_jobs.journal.pruning import HELD_MS, RETENTION_MS
+from spark_jobs.journal.set_backs import SetBack
 
 KNOWN_MAX = 20_000
 _INVENTORIES_KEPT = 3
@@ -52,6 +53,19 @@ class CensusProgress:
         new = frozenset(key for file in files for key, read_ms in file.censuses if read_ms > busy_ms + MINUTE_MS)
         known = new if times or len(self.known) > KNOWN_MAX else self.known | new
         return CensusProgress(marks, busy_ms, known, kept, inventories)
+
+    def set_back(self, change: SetBack) -> CensusProgress:
+        """Converts all times to a clock that has just been set back."""
+
+        def correct(marks: _Marks) -> _Marks:
+            return tuple((change.correct(at_ms), change.correct(counted_ms)) for at_ms, counted_ms in marks)
+
+        marks_of = {key: correct(own) for key, own in self.marks_of.items()}
+        inventories = tuple(
+            Recorded(change.correct(at_ms), key, change.correct_read(one)) for at_ms, key, one in self.inventories
+        )
+        busy_ms = change.correct(self.busy_ms)
+        return replace(self, marks=correct(self.marks), busy_ms=busy_ms, marks_of=marks_of, inventories=inventories)
 
     def forget_inventories(self, recorded_ms: int) -> CensusProgress:
         """Drops most of the inventories until that time, by which all open messages have been judged."""

@@ -261,13 +261,12 @@ def rewind(then: C, delays: Delays, clock_ms: int) -> C:
 def set_back(then: C, change: SetBack) -> C:
     """Converts the coverage's times to a clock that has just been set back."""
     times: dict[str, Any] = {name: change.correct(getattr(then, name)) for name in _PAST_TIMES}
-    marks = tuple((change.correct(at_ms), change.correct(counted_ms)) for at_ms, counted_ms in then.census.marks)
     return replace(
         then,
         **times,
         files=correct_files(then.files, [change]),
         faults=list(map(change.correct_fault, then.faults)),
-        census=replace(then.census, marks=marks, busy_ms=change.correct(then.census.busy_ms)),
+        census=then.census.set_back(change),
     )
 
 

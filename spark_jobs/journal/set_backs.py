@@ -21,6 +21,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import reduce
 from itertools import pairwise
+from typing import TypeVar
 
 import msgspec
 import numpy as np
@@ -28,8 +29,9 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from pyspark.sql import DataFrame
 
-from cqs.audit.census import decode_census, encode_census
+from cqs.audit.census import Census, decode_census, encode_census
 from cqs.audit.faults import CLOCK_JUMP, Fault
+from cqs.audit.inventory import Inventory
 from cqs.events import EventName
 from spark_jobs.journal.integrity import FileSummary
 from spark_jobs.journal.tables import RECEIVES
@@ -41,6 +43,7 @@ IGNORED_MS = 60_000
 _TIMES = ("at_ms", "visible_ms", "oldest_ms")
 _EARLIER_TIMES = ("received_ms", "begun_ms")
 """The times of a step that can't be later than its `at_ms`."""
+_Read = TypeVar("_Read", Census, Inventory)
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,6 +67,9 @@ class SetBack:
         if until_ms > self.from_ms + SILENCE_MS and self.from_ms - self.to_ms + SILENCE_MS <= IGNORED_MS:
             return until_ms
         return min(self.correct(until_ms), max(self.to_ms, self.correct(until_ms) - SILENCE_MS))
+
+    def correct_read(self, record: _Read) -> _Read:
+        return msgspec.structs.replace(record, read_ms=self.correct(record.read_ms))
 
     def concerns(self, file: FileSummary) -> bool:
         """Returns whether the file may have a time of the old clock."""
@@ -141,6 +147,7 @@ def _correct_file(file: FileSummary, change: SetBack) -> FileSummary:
         told_ms=correct_latest(file.told_ms),
         active_ms=correct_latest(file.active_ms),
         counted=tuple((correct_latest(at_ms), change.correct(counted_ms)) for at_ms, counted_ms in file.counted),
+        inventories=tuple((correct_latest(at_ms), change.correct_read(one)) for at_ms, one in file.inventories),
         faults=tuple(map(change.correct_fault, file.faults)),
     )
 
@@ -188,6 +195,6 @@ def correct_batch(steps: pa.RecordBatch, change: SetBack) -> pa.RecordBatch:
         with suppress(ValueError):  # The file's checksum shows a text that was changed.
             census = decode_census(texts[place])
             if is_earlier[place] or (is_repeated[place] and census.read_ms > at_ms[place]):
-                texts[place] = encode_census(msgspec.structs.replace(census, read_ms=change.correct(census.read_ms)))
+                texts[place] = encode_census(change.correct_read(census))
     columns["census"] = pa.array(texts, steps["census"].type)
     return pa.RecordBatch.from_arrays(list(columns.values()), schema=steps.schema)
