@@ -12,7 +12,7 @@ A standalone node learns of sends from its journal. In a cluster, the node that 
 of sends from the marks that all nodes store. Since a mark may fail, it also reads a few idle shards in each round.
 
 Whoever begins to count first records which queues the store has (`cqs.audit.inventory`), since a restore or an empty
-volume may have taken some. Each day lists all addresses again, so that the journal of earlier days may be deleted.
+volume may have taken some. Each day lists all queues and addresses again, so that earlier days may be deleted.
 
 With several data centres nothing is counted: a message that one has acknowledged may be missing in the other for any
 length of time. Nor is it for a sampled journal, which can prove no loss.
@@ -47,7 +47,8 @@ REPEAT_BYTES = 32_000
 """How many bytes an average round spends on records that have not changed. They show the audit that a message has
 outlasted a gap of which this node does not know."""
 AFTER_GAP_S = 45.0
-"""Where clocks may differ, a census is repeated after this time, so that it is later than a gap by every clock."""
+"""Where clocks may differ, the inventory and the census are repeated after this time, so that they are later than a
+start or a gap by every clock."""
 RETRY_S = 900.0
 """A failure is reported for so long, unless its shard is counted before."""
 _DAY_MS, _RELIST_MS = 86_400_000, 120_000
@@ -137,7 +138,7 @@ class CensusRecorder:
         if are_dropped or is_node_gone:
             self._plan_repeat()
         elif self._engine.clock.monotonic_s() >= self._after_gap_s:
-            self._after_gap_s = float("inf")
+            self._after_gap_s, self._has_inventory = float("inf"), False
         else:
             return False
         for census in self._shards.values():
@@ -155,9 +156,9 @@ class CensusRecorder:
         began_ms = await read_earliest_ms(self._engine)
         await self._watch_sends()
         self._idle_ms = began_ms
+        self._relist_daily()
         if not self._has_inventory:
             await self._take_inventory(began_ms)
-        self._relist_daily()
         for census in self._shards.values():
             rounds = census.repeat_bytes * len(self._shards) / REPEAT_BYTES
             if self._round - census.repeated_round > rounds and not census.is_in_pass:
@@ -190,9 +191,10 @@ class CensusRecorder:
 
     def _relist_daily(self) -> None:
         day = (self._engine.clock.now_ms() - _RELIST_MS) // _DAY_MS
-        for census in self._shards.values() if day != self._day else ():
-            census.forget_records(are_dropped=False)
-        self._day = day
+        if day != self._day:
+            self._day, self._has_inventory = day, False
+            for census in self._shards.values():
+                census.forget_records(are_dropped=False)
 
     async def _watch_sends(self) -> None:
         """Adds the shards that were sent to since the last round, or all if that is unknown. Raises

@@ -334,3 +334,31 @@ async def test_each_day_lists_a_backlog_again(node, queue):
 
     await node.step(86_400_000)
     assert node.seen == set(sent)
+
+
+def list_absences(node, queue):
+    """Lists the times of the inventories that lack the queue."""
+    inventories = (decode_inventory(line.inventory) for line in node.lines if line.inventory)
+    return [one.read_ms for one in inventories if find_queue(unpack_queues(one.packed), queue.uid) is None]
+
+
+async def test_a_takeover_shows_that_a_queue_is_gone_that_was_sent_to_just_before(watch):
+    clock = ManualClock()
+    node = await watch(clock=clock, cluster=build_standalone(clock, election=SimpleNamespace(servers=())))
+    gone, sent_ms = SimpleNamespace(uid=7), clock.now_ms()
+
+    for after_ms in (2_000, 60_000, 60_000):
+        await node.step(after_ms)
+
+    assert [read_ms > sent_ms for read_ms in list_absences(node, gone)] == [False, True]
+
+
+async def test_the_next_day_shows_a_queue_gone_that_left_before_its_first_count(node):
+    await node.step()
+    await node.send(queue := await node.bench.create("orders"))
+    sent_ms = node.bench.clock.now_ms()
+    await queues.delete(node.bench.engine, queue)
+
+    await node.step(86_400_000)
+
+    assert max(list_absences(node, queue)) > sent_ms
