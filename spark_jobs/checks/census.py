@@ -33,6 +33,7 @@ from cqs.events import EventName, Found
 from spark_jobs.checks.evidence import WRITE_MS_MAX, Evidence
 from spark_jobs.checks.history import find_stored_ms, parse_address_ms
 from spark_jobs.checks.stores import Shard
+from spark_jobs.common.session import count_partitions
 from spark_jobs.common.staging import is_small, partition_by, to_spark, union_all
 from spark_jobs.journal.integrity import NEVER_MS, FileSummary
 from spark_jobs.journal.tables import (
@@ -68,7 +69,7 @@ def sort_steps(steps: DataFrame, fields: Sequence[str], *, has_census: bool) -> 
         rows = steps.where(f"address != '' OR {IS_CENSUS}")
         rows = rows.selectExpr(f"if({IS_CENSUS}, {start}, address) AS address", *others)
         return rows.coalesce(1).sortWithinPartitions("address")
-    count = max(_BUCKETS_MIN, 2 * int(steps.sparkSession.conf.get("spark.sql.shuffle.partitions") or 0))
+    count = max(_BUCKETS_MIN, 2 * count_partitions(steps.sparkSession))
     second, first, last = (f"coalesce({sent_at_ms(address)} DIV 1000, 0)" for address in ("address", start, end))
     censuses = steps.where(IS_CENSUS).selectExpr(
         *("event", "at_ms", "uid", "generation", "shard", "census", f"{start} AS address"),

@@ -80,6 +80,7 @@ QUICK_BYTES_MAX = 40_000_000
 PARTITION_BYTES = 4_000_000
 """Compressed journal bytes (a few 100,000 lines) per shuffle partition: some 50 MB in a task."""
 STEPS_A_PARTITION = 300_000
+_PARTITIONS_DEFAULT = 200
 SMALL_STEPS_MAX = 100_000
 """From so many events on, a stream's batch is spread over its cluster."""
 _SMALL_AT_RUN_TIME = [name for name in SMALL if name.startswith("spark.sql.") and "artifact" not in name]
@@ -103,6 +104,12 @@ def settings_for_size(held: int) -> dict[str, str]:
         return dict(SMALL)
     quick = {JAVA_OPTIONS: SMALL[JAVA_OPTIONS]} if held < QUICK_BYTES_MAX else {}
     return LARGE | quick | {PARTITIONS: str(max(4, held // PARTITION_BYTES))}
+
+
+def count_partitions(spark: SparkSession) -> int:
+    """Returns the session's number of shuffle partitions, or Spark's default for a word such as Databricks' `auto`."""
+    value = (spark.conf.get(PARTITIONS) or "").strip()
+    return int(value) if value.isdecimal() and int(value) else _PARTITIONS_DEFAULT
 
 
 def choose_small_settings(spark: SparkSession) -> dict[str, str]:
@@ -137,7 +144,7 @@ def fit_session(batch: SparkSession, job: SparkSession, steps: int | None) -> No
             value = small.get(name, job.conf.get(name, None))
             batch.conf.unset(name) if value is None else batch.conf.set(name, value)
         return
-    partitions = int(job.conf.get(PARTITIONS) or 1)
+    partitions = count_partitions(job)
     needed = 2 if steps is None else steps // STEPS_A_PARTITION + 1
     for name in SMALL | LARGE:
         if not name.startswith("spark.sql.") or "artifact" in name:

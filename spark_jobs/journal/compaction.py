@@ -140,7 +140,7 @@ def _decode_in_executors(spark: SparkSession, paths: Sequence[str], table: Path 
     all, the rows have only the columns of a note."""
     of_hadoop = {path for path in paths if files.needs_spark(path) and not _UPLOADED.fullmatch(path)}
     direct = sorted(set(paths) - of_hadoop)
-    tasks = max(1, min(len(direct), int(spark.conf.get(session.PARTITIONS) or 1)))
+    tasks = max(1, min(len(direct), session.count_partitions(spark)))
 
     def read(batches: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
         rows = decode_files(_fetch((direct[place] for batch in batches for place in batch["id"].to_pylist()), {}))

@@ -6,6 +6,7 @@ import os
 import subprocess
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 
 import pyspark
 import pytest
@@ -20,6 +21,7 @@ from spark_jobs.common.session import (
     SMALL,
     SMALL_BYTES_MAX,
     SMALL_STEPS_MAX,
+    count_partitions,
     fit_session,
     start_session,
 )
@@ -113,3 +115,8 @@ def test_a_submitted_stream_gives_large_batches_the_settings_of_its_cluster(subm
         seen.append(read_settings(batch))
 
     assert seen == [["1", "false", "true"], [None, None, "true"]] * 2
+
+
+@pytest.mark.parametrize(("value", "count"), [("1", 1), ("500", 500), ("auto", 200)])
+def test_the_number_of_partitions_may_be_a_word_as_on_databricks(value, count):
+    assert count_partitions(SimpleNamespace(conf={PARTITIONS: value})) == count
