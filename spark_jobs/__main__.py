@@ -57,7 +57,7 @@ def main(given: Sequence[str] | None = None, prog: str = "python -m spark_jobs")
     for reason in found.verdict.reasons:
         sys.stderr.write(f"audit: {reason}\n")
     sys.stderr.write(f"audit: {found.statement.text}\n" if found.statement else "")
-    sys.stdout.write(format_verdict_line(found.totals, found.verdict, page, found.statement) + "\n")
+    sys.stdout.write(format_verdict_line(found.totals, found.verdict, page) + "\n")
     return EXIT_CODES[found.verdict.state]
 
 

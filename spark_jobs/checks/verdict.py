@@ -17,7 +17,7 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from pathlib import PurePosixPath
 
-from cqs.audit.statement import Statement, Status
+from cqs.audit.statement import Status
 from cqs.util.plural import counted, plural
 from spark_jobs.checks.evidence import CLOCKS, MISSING_NODE
 from spark_jobs.checks.findings import Kind, Tally, Totals
@@ -295,17 +295,15 @@ def decide_clients_verdict(totals: Totals, *, is_drained: bool, early: int = 0) 
     return Verdict(State.PROVEN, 0, (f"every acknowledged message was received unchanged, and {end}", *notes))
 
 
-def format_figures(totals: Totals, verdict: Verdict, statement: Statement | None = None) -> str:
-    """Formats the figures and the state of one view. A loss that is not proven has the statement's count as its lower
-    bound, in a form that a script can't take for "lost 0"."""
-    lost = f"≥{statement.lost}" if statement and verdict.lost is None else verdict.lost_text
+def format_figures(totals: Totals, verdict: Verdict) -> str:
+    """Formats the figures and the state of one view."""
     return (
-        f"acknowledged {totals.acknowledged} lost {lost} duplicates {totals.duplicates} "
+        f"acknowledged {totals.acknowledged} lost {verdict.lost_text} duplicates {totals.duplicates} "
         f"(λ {totals.duplicate_rate:.2g}) out-of-order {totals.out_of_order:.3%} "
         f"displacement {totals.displacement:.3g} {verdict.state.value}"
     )
 
 
-def format_verdict_line(totals: Totals, verdict: Verdict, report: str, statement: Statement | None = None) -> str:
+def format_verdict_line(totals: Totals, verdict: Verdict, report: str) -> str:
     """Formats the last line of a run's output."""
-    return f"verdict: {format_figures(totals, verdict, statement)} report {report}"
+    return f"verdict: {format_figures(totals, verdict)} report {report}"

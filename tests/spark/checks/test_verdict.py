@@ -6,7 +6,6 @@ from dataclasses import replace
 
 import pytest
 
-from cqs.audit.statement import Statement
 from spark_jobs.checks.findings import Kind, Totals
 from spark_jobs.checks.reconcile import Reconciled
 from spark_jobs.checks.verdict import State, decide_clients_verdict, format_verdict_line
@@ -34,14 +33,6 @@ def test_nothing_lost_is_never_said_over_a_gap() -> None:
     assert (verdict.state, verdict.lost_text) == (State.UNPROVEN, "unproven")
     assert "the journal has gaps: 12 events" in verdict.reasons[0]
     assert " lost unproven " in format_verdict_line(totals(), verdict, "r")
-
-
-def test_last_line_agrees_with_the_count_of_the_statement() -> None:
-    proven, unproven = (decide(totals(), one, is_drained=False) for one in (WHOLE, GAP))
-
-    for verdict, lost, text in [(proven, 0, "0"), (unproven, 0, "≥0"), (unproven, 2, "≥2")]:
-        statement = Statement(text="", from_ms=0, until_ms=0, lost=lost)
-        assert f" lost {text} " in format_verdict_line(totals(), verdict, "r", statement)
 
 
 def test_sampling_proves_nothing_but_a_violation() -> None:
