@@ -256,7 +256,8 @@ class Line(Head, frozen=True, gc=False, omit_defaults=True, kw_only=True):
     counted_ms: int = 0
     """alive, without a queue: all queues have been counted. If a message left a queue's present generation before this
     time, an earlier census shows it gone. Only a later one may show a message that was stored over a minute late, or
-    whose queue a node failed to mark as sent to (`cqs.node.census`)."""
+    whose queue a node failed to mark as sent to (`cqs.node.census`). Queues that an inventory calls unreadable are left
+    out."""
     invocation: int = 0
     attempt: int = 1
     """sent, and doubtful about a send: a hash that is the same in each of an SDK's attempts to send this message

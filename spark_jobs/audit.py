@@ -31,7 +31,7 @@ from spark_jobs.checks.figures import GROUPS, HOUR_MS, LABELS, with_span
 from spark_jobs.checks.findings import Kind, Tally, Totals, kind_in
 from spark_jobs.checks.history import LIVES
 from spark_jobs.checks.judging import Judged, judge_steps
-from spark_jobs.checks.loss import NOT_RECORDED
+from spark_jobs.checks.loss import NOT_RECORDED, ONLY_LISTED
 from spark_jobs.checks.missing_messages import write_missing_messages
 from spark_jobs.checks.missing_nodes import count_signs
 from spark_jobs.checks.order import IS_PLACED, ORDER_RECEIVED, ORDER_SENT, SHARD, count_order, rank_messages
@@ -383,7 +383,7 @@ def _count_doubts(journal: Journal, messages: DataFrame, found: DataFrame, rules
     in the store, or received in the window, of which the earlier events may not have been read."""
     is_too_old = is_older = "false"
     if window := rules.window:
-        is_older = f"(at_ms < {window.since_ms} OR detail = '{NOT_RECORDED}')"
+        is_older = f"(at_ms < {window.since_ms} OR detail IN ('{NOT_RECORDED}', '{ONLY_LISTED}'))"
         is_received = f"last_received_ms >= {window.since_ms} AND first_received_ms <= {window.until_ms}"
         if journal.unread or rules.is_excerpt:
             is_too_old = f"{sent_at_ms()} < {window.reach.from_ms} AND (is_stored OR {is_received})"

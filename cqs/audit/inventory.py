@@ -10,7 +10,7 @@ import struct
 import zlib
 from base64 import b64decode, b64encode
 from bisect import bisect_left
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from hashlib import blake2b
 
 import msgspec
@@ -23,11 +23,11 @@ Queues = Mapping[int, tuple[int, int]]
 """The generation and the number of shards of each queue, by its uid."""
 
 
-class Inventory(msgspec.Struct, frozen=True):
+class Inventory(msgspec.Struct, frozen=True, omit_defaults=True):
     """States which queues with start ≤ uid < end a store had.
 
     A message that was reported as stored before `read_ms` was gone by the time of the record's event, unless its queue
-    is listed with its generation and its shard."""
+    is listed with its generation and its shard, or is unreadable."""
 
     read_ms: int
     """A time before the read began, by the clock of any node."""
@@ -35,15 +35,18 @@ class Inventory(msgspec.Struct, frozen=True):
     end: int
     packed: str
     """The queues, compressed."""
+    unreadable: tuple[tuple[str, str], ...] = ()
+    """The account and name of each queue whose definition can't be read. Its uid is unknown, and the census leaves it
+    out until an inventory no longer names it."""
 
 
-def build_inventories(read_ms: int, queues: Queues) -> Iterator[Inventory]:
+def build_inventories(read_ms: int, queues: Queues, unreadable: Iterable[tuple[str, str]] = ()) -> Iterator[Inventory]:
     """Yields the records of all queues of a store, which together cover every uid."""
-    uids = sorted(queues)
+    uids, names = sorted(queues), tuple(sorted(unreadable))
     bounds = [0, *uids[QUEUES_MAX::QUEUES_MAX], _UIDS_END]
     for part in range(len(bounds) - 1):
         data = b"".join(_ENTRY.pack(uid, *queues[uid]) for uid in uids[part * QUEUES_MAX : (part + 1) * QUEUES_MAX])
-        yield Inventory(read_ms, bounds[part], bounds[part + 1], b64encode(zlib.compress(data, 1)).decode())
+        yield Inventory(read_ms, bounds[part], bounds[part + 1], b64encode(zlib.compress(data, 1)).decode(), names)
 
 
 def unpack_queues(packed: str) -> bytes:

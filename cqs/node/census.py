@@ -13,6 +13,7 @@ of sends from the marks that all nodes store. Since a mark may fail, it also rea
 
 Whoever begins to count first records which queues the store has (`cqs.audit.inventory`), since a restore or an empty
 volume may have taken some. Each day lists all queues and addresses again, so that earlier days may be deleted.
+The inventory names the queues whose definitions can't be read, and the others are counted without them.
 
 With several data centres nothing is counted: a message that one has acknowledged may be missing in the other for any
 length of time. Nor is it for a sampled journal, which can prove no loss.
@@ -32,9 +33,10 @@ from cqs.events import NOTHING_COUNTED_MS
 from cqs.journal.journal import Journal
 from cqs.node.oldest import PAUSE_FACTOR, PERIOD_MS
 from cqs.node.shard_census import ShardCensus, find_skew_ms, read_earliest_ms
-from cqs.queue import Queue
+from cqs.queue import Queue, QueueName
 from cqs.service.engine import Engine
 from cqs.store.coordination import PERIOD_MS as MARK_MS
+from cqs.store.interface import Unreadable
 from cqs.util.failures import report_failure, report_progress, report_success
 from cqs.util.loops import DONE, Loop, Sleep
 
@@ -82,6 +84,10 @@ class CensusRecorder:
         self._day = 0
         self._round = 0
         self._problem = ""
+        self._has_failed = False
+        """Whether this round has met a problem other than an unreadable definition."""
+        self._recorded_ms = 0
+        self._unreadable: set[QueueName] = set()
 
     def build_loop(self) -> Loop:
         """Returns a loop that makes a round for each journal file, at least one in PERIOD_MS, and one soon after a gap
@@ -104,24 +110,30 @@ class CensusRecorder:
 
     async def step(self) -> None:
         """Makes one round. A shard that can't be read gets no record, and holds back the time until which all are
-        counted. Never raises."""
+        counted. The audit takes a round's record for a sign that the census works, so a round that fails leaves none
+        unless it has advanced that time. Never raises."""
         if not self._is_counting:
             self._journal.take_sent_to()
             report_success(_ROUND)
             report_success(_INVENTORY)
             for storage_id in self._shards:
                 report_success(storage_id)
+            for key in self._unreadable:
+                report_success(str(key))
             self._shards, self._unseen, self._watched_ms = {}, {}, 0
             return
         self._notice_gap()
-        self._round, self._problem = self._round + 1, ""
+        self._round, self._problem, self._has_failed = self._round + 1, "", False
         counted_ms = 0
         try:
             counted_ms = await self._make_round()
             report_success(_ROUND)
         except Exception as error:
-            self._problem = report_failure(error, _ROUND, retry_s=RETRY_S)
-        self._journal.record_counted(counted_ms or NOTHING_COUNTED_MS)
+            self._report(error, _ROUND)
+        counted_ms = counted_ms or NOTHING_COUNTED_MS
+        if not self._has_failed or counted_ms > self._recorded_ms:
+            self._journal.record_counted(counted_ms)
+            self._recorded_ms = counted_ms
         if self._problem:
             _log.warning("census_not_recorded", reason=self._problem)
 
@@ -129,6 +141,27 @@ class CensusRecorder:
     def _is_counting(self) -> bool:
         cluster, journal = self._engine.cluster, self._journal
         return cluster.homes is None and cluster.maintenance.is_held and not (journal.trouble or journal.is_sampled)
+
+    def _report(self, error: Exception, subject: str | int) -> None:
+        self._problem, self._has_failed = report_failure(error, subject, retry_s=RETRY_S), True
+
+    def _leave_out(self, key: QueueName, error: Unreadable) -> None:
+        """Notes a queue whose definition can't be read. Nothing more is claimed until an inventory has named it."""
+        self._problem = report_failure(error, str(key), retry_s=RETRY_S)
+        if key not in self._unreadable:
+            self._unreadable.add(key)
+            self._has_inventory = False
+
+    async def _retry_unreadable(self) -> None:
+        """Has everything counted again if an unreadable queue is served again, or gone. Raises StoreUnavailable."""
+        for key in list(self._unreadable):
+            try:
+                if await self._engine.store.find(key) is None or self._engine.registry.has(key):
+                    report_success(str(key))
+                    self._unreadable.remove(key)
+                    self._watched_ms = 0
+            except Unreadable as error:
+                self._leave_out(key, error)
 
     def _notice_gap(self) -> bool:
         """Has everything listed again if events were dropped or a node has gone, and returns whether it did."""
@@ -154,6 +187,7 @@ class CensusRecorder:
     async def _make_round(self) -> int:
         """Returns until when all queues are counted, or 0 if some are not yet."""
         began_ms = await read_earliest_ms(self._engine)
+        await self._retry_unreadable()
         await self._watch_sends()
         self._idle_ms = began_ms
         self._relist_daily()
@@ -173,18 +207,21 @@ class CensusRecorder:
         return counted_ms if is_complete else 0
 
     async def _take_inventory(self, read_ms: int) -> None:
-        """Records the store's queues. If one can't be read, it records nothing, and the next round tries again."""
+        """Records the store's queues. If the store fails, it records nothing, and the next round tries again."""
         store = self._engine.store
         try:
             names, queues = await store.list_names(), await store.queues()
             for key in set(names).difference(queue.key for queue in queues):  # It was just deleted, or is damaged.
-                queues += filter(None, [await store.find(key)])
+                try:
+                    queues += filter(None, [await store.find(key)])
+                except Unreadable as error:
+                    self._leave_out(key, error)
         except Exception as error:
-            self._problem = report_failure(error, _INVENTORY, retry_s=RETRY_S)
+            self._report(error, _INVENTORY)
             return
         report_success(_INVENTORY)
         shapes = {queue.uid: (queue.generation, queue.shard_count) for queue in queues}
-        for inventory in build_inventories(read_ms, shapes):
+        for inventory in build_inventories(read_ms, shapes, ((key.account, key.name) for key in self._unreadable)):
             self._journal.record_inventory(encode_inventory(inventory))
             await self._engine.clock.sleep(0)
         self._has_inventory = True
@@ -252,8 +289,8 @@ class CensusRecorder:
             await clock.sleep(min(PAUSE_FACTOR * (clock.monotonic_s() - began_s), ROUND_S))
 
     async def _count(self, storage_id: int) -> int:
-        """Gives a shard a turn, and returns how many messages were read. Forgets it if it is idle, purged or
-        deleted."""
+        """Gives a shard a turn, and returns how many messages were read. Forgets it if it is idle, purged,
+        deleted or unreadable."""
         census, shard, count = self._follow(storage_id), self._engine.registry.of_storage(storage_id), 0
         try:
             count = await census.take_turn(shard) if shard else 0
@@ -262,8 +299,13 @@ class CensusRecorder:
             report_success(storage_id)
             is_done = shard is None or census.is_idle
         except Exception as error:
-            self._problem = report_failure(error, storage_id, retry_s=RETRY_S)
-            is_done = False
+            if isinstance(error, Unreadable) and census.key:
+                report_success(storage_id)
+                self._leave_out(census.key, error)
+                is_done = True
+            else:
+                self._report(error, storage_id)
+                is_done = False
         del self._shards[storage_id]
         if not is_done:
             self._shards[storage_id] = census

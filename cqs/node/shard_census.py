@@ -22,7 +22,7 @@ from cqs.audit.census import MESSAGES_MAX, MINUTE_MS, build_census, encode_censu
 from cqs.cluster.membership import SKEW_MS_MAX
 from cqs.coherence.evidence.settling import find_generation
 from cqs.journal.journal import Journal
-from cqs.queue import Queue
+from cqs.queue import Queue, QueueName
 from cqs.service.engine import Engine
 
 TURN_MESSAGES, TURN_S = 20_000, 2.0
@@ -66,6 +66,11 @@ class ShardCensus:
         self.sent_ms = 0
         """The shard may have been sent to until this time."""
         self.repeated_round = 0
+
+    @property
+    def key(self) -> QueueName | None:
+        """The name of its queue, once it has had a turn."""
+        return self._shard.key if self._shard else None
 
     @property
     def is_in_pass(self) -> bool:

@@ -24,6 +24,8 @@ LABELS = [*QUEUE, "tenant", "run"]
 HOUR_MS = 3_600_000
 PERCENTILES = {"p50": 0.5, "p90": 0.9, "p95": 0.95, "p99": 0.99, "p999": 0.999}
 IS_WAITING = "is_known AND deliveries = 0 AND fate = ''"
+IS_LATE = "is_closed AND is_heard AND NOT is_known AND is_followed IS NOT TRUE"
+"""The SQL condition that a message was closed without a send, and neither a census nor a fault explains that."""
 IS_RECEIVED = "is_known AND deliveries > 0"
 """The SQL condition that a message was both sent and delivered, and so has a latency."""
 WAITED_MS = "greatest(0, first_received_ms - greatest(sent_ms, visible_ms))"

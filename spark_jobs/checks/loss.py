@@ -48,6 +48,7 @@ UNKNOWN_POP = "the delete of its pop had an unknown outcome"
 UNKNOWN_PURGE = "a purge or deletion of its queue had an unknown outcome"
 TOO_OLD = "it is older than any retention period"
 NOT_RECORDED = "its send is not recorded, but it was seen later"
+ONLY_LISTED = "a census listed it, and it then left the store without a delete; its send is not in the journal"
 IN_A_GAP = "its end may be among events that are missing from the journal"
 BOTH_DISCARDED = "its two copies were discarded for each other"
 PURGE_MS_MAX = 60_000
@@ -118,8 +119,8 @@ def _find_missing_ms(history: History, evidence: Evidence) -> int | None:
     passed_ms = queue.find_missing_ms(max(stored_ms + evidence.skew_ms, history.address_ms), evidence)
     message, dropped_ms = history.message, None
     if message.is_followed:
-        shard = message.uid, message.generation, message.shard
-        dropped_ms = evidence.stores.find_missing_ms(message.incarnation, shard, stored_ms + evidence.skew_ms)
+        name, shard = (message.account, message.queue), (message.uid, message.generation, message.shard)
+        dropped_ms = evidence.stores.find_missing_ms(message.incarnation, name, shard, stored_ms + evidence.skew_ms)
     return min(filter(None, [*times, passed_ms, dropped_ms]), default=None)
 
 
@@ -231,7 +232,8 @@ def find_loss(history: History, evidence: Evidence) -> Iterator[Finding]:
         if judged.status is Status.UNDECIDED:
             yield history.note(Kind.PERHAPS_ENDED, since_ms, judged, IN_A_GAP)
         else:
-            yield history.note(Kind.LOST, since_ms, judged, moved or NOT_RECORDED * (not message.is_known))
+            unsent = ONLY_LISTED if history.select(LISTED) else NOT_RECORDED
+            yield history.note(Kind.LOST, since_ms, judged, moved or unsent * (not message.is_known))
     if is_overdue:
         yield history.note(Kind.NOT_RECEIVED, since_ms, evidence.judge(Kind.NOT_RECEIVED, seen_ms, gone_ms))
     elif is_waiting and not message.is_missing:

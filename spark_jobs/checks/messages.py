@@ -62,6 +62,8 @@ def judge_message(steps: Iterable[Step], queues: Mapping[int, QueueFacts], evide
     message.findings = found
     if message.is_fifo and message.is_heard:
         message.timeline = list(list_timeline(history, evidence.skew_ms))
+    if history.select(LISTED):  # A list has no sequence numbers, so it gives no place in a timeline.
+        message.is_fifo |= message.queue.endswith(".fifo")
     return message
 
 

@@ -25,8 +25,8 @@ _CAUSES_NAMED, _QUEUES_NAMED = 2, 5
 _CENSUS_LAG_MS = 900_000
 """The answer says so if the census is further behind."""
 RECENT_MS = 300_000
-"""An open message needs evidence of this age at most: an event, or a round of its store's census. A large backlog takes
-many rounds, but its count may not be over a day behind."""
+"""An open message needs evidence of this age at most: an event, or a round of its store's census that did not fail. A
+large backlog takes many rounds, but its count may not be over a day behind."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,7 +78,9 @@ class Ledger:
         if waiting and not (evidence.has_store or evidence.is_drained):
             complete_ms = min(complete_ms, max(min(waiting), min(evidence.recorded_ms, evidence.counted_ms)))
             for one in self.sightings:
-                round_ms, counted_ms = evidence.stores.find_census(one.incarnation, one.seen_ms)
+                round_ms, counted_ms = evidence.stores.find_census(
+                    one.incarnation, (one.account, one.queue), one.seen_ms
+                )
                 seen_ms = max(one.seen_ms, counted_ms)
                 complete_ms = min(complete_ms, seen_ms)
                 if max(seen_ms, round_ms) < judged_ms - RECENT_MS or seen_ms < judged_ms - DAY_MS:

@@ -35,7 +35,7 @@ class Writer(NamedTuple):
     first_ms: int
     last_ms: int
     round_ms: int = 0
-    """When its census last made a round."""
+    """When its census last made a round that did not fail."""
     counted_ms: int = 0
     """Until when its census has counted all queues."""
 
@@ -63,13 +63,15 @@ class Stores:
     _entries: dict[str, bytes] = field(default_factory=dict, init=False, compare=False)
     _overlaps: dict[tuple[str, str], int] = field(default_factory=dict, init=False, compare=False)
 
-    def find_missing_ms(self, incarnation: str, shard: Shard, stored_ms: int) -> int | None:
-        """Returns when an inventory first lacked the shard of a message that was stored by that time, if one did."""
+    def find_missing_ms(self, incarnation: str, name: tuple[str, str], shard: Shard, stored_ms: int) -> int | None:
+        """Returns when an inventory first lacked the shard of a message that was stored by that time, if one did.
+        `name` is the account and name of its queue."""
         if not self.inventories or incarnation not in self.writers:
             return None
         owner = self.writers[incarnation].owner
         for at_ms, recorder, inventory in self.list_absences(shard):
-            if inventory.read_ms > stored_ms and self._is_successor(self.writers[recorder].owner, owner, at_ms):
+            is_covered = inventory.read_ms > stored_ms and name not in inventory.unreadable
+            if is_covered and self._is_successor(self.writers[recorder].owner, owner, at_ms):
                 return at_ms
         return None
 
@@ -96,16 +98,24 @@ class Stores:
             (one.first_ms for one in later if self._is_successor(one.store, old.store, one.first_ms)), default=None
         )
 
-    def find_census(self, incarnation: str, seen_ms: int) -> tuple[int, int]:
+    def find_census(self, incarnation: str, name: tuple[str, str], seen_ms: int) -> tuple[int, int]:
         """Returns the `round_ms` and `counted_ms` for a message that was last seen at that time. A server that names no
-        store counts all of it after a start, so a message that was not seen since may be of another store."""
+        store counts all of it after a start, so a message that was not seen since may be of another store. Both are 0
+        if the count leaves out the queue of that account and name."""
         store = self.writers[incarnation].store if incarnation in self.writers else ""
         own = [
             one
             for one in self.writers.values()
             if (one.store == store if one.store and store else one.first_ms <= seen_ms)
         ]
-        return max((one.round_ms for one in own), default=0), max((one.counted_ms for one in own), default=0)
+        counted_ms = max((one.counted_ms for one in own), default=0)
+        for _, recorder, inventory in reversed(self.inventories):
+            if self.writers[recorder] in own:
+                if name in inventory.unreadable:
+                    return 0, 0
+                if inventory.read_ms <= counted_ms:
+                    break
+        return max((one.round_ms for one in own), default=0), counted_ms
 
     def _lacks(self, recorded: Recorded, shard: Shard) -> bool:
         (uid, generation, number), packed = shard, recorded.inventory.packed

@@ -233,7 +233,7 @@ def decide_verdict(
     gone = [one for one in of[Status.VIOLATION] if one.kind in (Kind.LOST, Kind.NOT_RECEIVED)]
     changed = sum(one.count for one in of[Status.VIOLATION] if one.kind is Kind.CORRUPTED)
     wrong = _describe_tallies((one for one in of[Status.VIOLATION] if one not in gone), totals, publishes)
-    wrong += [describe_loss(lost - changed, changed)] if gone else []
+    wrong += [describe_loss(lost - changed, changed, are_acknowledged=followed <= totals.acknowledged)] if gone else []
     crashes = [] if of[Status.UNDECIDED] else [gap for gap in integrity.gaps if gap.is_crash]
     integrity_left = replace(integrity, gaps=[gap for gap in integrity.gaps if gap not in crashes])
     doubts = [*_list_doubts(totals, integrity_left, followed)]
@@ -265,9 +265,10 @@ def require_accounted_time(verdict: Verdict, until_ms: int) -> Verdict:
     return Verdict(State.UNPROVEN, None, (reason, *verdict.reasons[1:]))
 
 
-def describe_loss(gone: int, changed: int) -> str:
+def describe_loss(gone: int, changed: int, *, are_acknowledged: bool = True) -> str:
     """Says in a sentence how many messages are lost, counting those with a changed body."""
-    text = counted(gone + changed, "acknowledged message is lost", "acknowledged messages are lost")
+    noun = "acknowledged message" if are_acknowledged else "message"
+    text = counted(gone + changed, f"{noun} is lost", f"{noun}s are lost")
     return f"{text}: {gone} gone, and {changed} with a changed body" if changed else text
 
 

@@ -106,10 +106,11 @@ class CensusProgress:
 
 
 def _trim(marks: Iterable[tuple[int, int]], recorded_ms: int) -> _Marks:
-    """Keeps the furthest of the marks until that time, and all later ones."""
+    """Keeps the furthest and the latest of the marks until that time, and all later ones."""
     in_order = sorted(set(marks))
-    past = sorted((mark for mark in in_order if mark[0] <= recorded_ms), key=lambda mark: mark[1])
-    return (*past[-1:], *(mark for mark in in_order if mark[0] > recorded_ms))
+    past = [mark for mark in in_order if mark[0] <= recorded_ms]
+    kept = {*sorted(past, key=lambda mark: mark[1])[-1:], *past[-1:]}
+    return (*sorted(kept), *(mark for mark in in_order if mark[0] > recorded_ms))
 
 
 def hash_census(shard: object, census: Census) -> str:

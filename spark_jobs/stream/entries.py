@@ -13,7 +13,7 @@ from pyspark.sql import functions as F
 
 from spark_jobs.checks import accounts
 from spark_jobs.checks.deliveries import REASONS
-from spark_jobs.checks.figures import FATES, HOUR_MS, IS_WAITING, LABELS, count_messages, count_redeliveries
+from spark_jobs.checks.figures import FATES, HOUR_MS, IS_LATE, IS_WAITING, LABELS, count_messages, count_redeliveries
 from spark_jobs.checks.findings import kind_in
 from spark_jobs.checks.order import IS_PLACED
 from spark_jobs.common.staging import union_all
@@ -57,11 +57,10 @@ def select(rows: DataFrame, kind: Entry, *columns: str, by: Sequence[str] = QUEU
 
 
 def select_counts(messages: DataFrame, found: DataFrame, sign: int = 1) -> DataFrame:
-    """Counts the messages and their findings by LABELS. `late` ones were closed without a send. The sign -1 retracts
-    what was counted before."""
+    """Counts the messages and their findings by LABELS. The sign -1 retracts what was counted before."""
     by, kind = [*LABELS, "is_closed"], f"if(is_closed, '{Entry.CLOSED}', '{Entry.OPEN}') AS kind"
     waiting = f"count_if({IS_WAITING} AND NOT is_passed) AS waiting"
-    fates = count_messages(messages, by, HOUR_MS, waiting, "count_if(is_closed AND is_heard AND NOT is_known) AS late")
+    fates = count_messages(messages, by, HOUR_MS, waiting, f"count_if({IS_LATE}) AS late")
     sums = _apply_sign(sign, *FATES, "waiting", "late", "messages", "latency_sum")
     repeats = count_redeliveries(messages.selectExpr(*by, "inline(redeliveries)"), by)
     of_finding = f"to_json(map(replace(kind, ' ', '_'), {sign} * amount)) AS data"

@@ -100,9 +100,12 @@ def publish(now: StateMetadata, output: str, delays: Delays, since_ms: int | Non
     return verdict, statement
 
 
-def format_answer(verdict: Verdict, statement: Statement) -> str:
-    """Formats the lines that a running stream prints: the statement with the verdict, and why that is not "proven"."""
+def format_answer(verdict: Verdict, statement: Statement, output: str) -> str:
+    """Formats the lines that a running stream prints: the statement with the verdict, why that is not "proven", and
+    where under `output` a violation's messages are."""
     reasons = () if verdict.state is State.PROVEN else verdict.reasons
+    if verdict.state is State.VIOLATED:
+        reasons += (f"the message ids are in the Parquet table {output}/findings",)
     return "".join(f"audit: {line}\n" for line in (*reasons, f"{statement.text} Verdict: {verdict.state}."))
 
 

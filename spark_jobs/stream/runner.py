@@ -211,7 +211,7 @@ class Stream:
         files.remove(*(f"{output}/{name}" for name in (*old, "stage", INCOMING)))
 
     def _publish(self, now: StateMetadata) -> None:
-        text = format_answer(*publish(now, self._output, self._options.delays, self._options.since_ms))
+        text = format_answer(*publish(now, self._output, self._options.delays, self._options.since_ms), self._output)
         if text != self._last_logged:
             sys.stderr.write(text)
         self._last_logged = text

@@ -1,5 +1,7 @@
 """What inventories, lists and the rounds of a census say of messages. Runs without Spark. Times are in seconds."""
 
+import sqlite3
+from contextlib import closing
 from dataclasses import replace
 
 import pyarrow as pa
@@ -7,14 +9,18 @@ import pytest
 
 from cqs import ids
 from cqs.audit.inventory import QUEUES_MAX, build_inventories
-from cqs.audit.statement import Sighting
+from cqs.audit.statement import Sighting, Status
 from spark_jobs.checks.accounts import COUNTS
 from spark_jobs.checks.census import list_unsent
 from spark_jobs.checks.evidence import Evidence
+from spark_jobs.checks.figures import IS_LATE
+from spark_jobs.checks.findings import Kind, Tally, Totals
+from spark_jobs.checks.loss import ONLY_LISTED
 from spark_jobs.checks.statement import Ledger, build_statement, describe_unseen
 from spark_jobs.checks.stores import Recorded, Stores, Writer
+from spark_jobs.checks.verdict import decide_verdict
 from spark_jobs.journal.census_progress import CensusProgress
-from spark_jobs.journal.integrity import FileSummary
+from spark_jobs.journal.integrity import FileSummary, Integrity
 from spark_jobs.journal.tables import Step, to_arrow
 from tests.spark.checks.test_loss_rule import (
     ENDED,
@@ -58,8 +64,8 @@ CASES = {
 }
 
 
-def judge(steps, first, second, queues, **known):
-    inventories = [Recorded(400_000, "second", one) for one in build_inventories(399_000, queues)]
+def judge(steps, first, second, queues, unreadable=(), **known):
+    inventories = [Recorded(400_000, "second", one) for one in build_inventories(399_000, queues, unreadable)]
     stores = Stores({"first": first, "second": second}, inventories)
     return judge_at_once(steps, Evidence(is_live=True, recorded_ms=10**7, stores=stores, **known))[A]
 
@@ -176,3 +182,69 @@ def test_open_message_needs_recent_evidence_from_its_own_store(name):
     text = build_statement(ledger, period, evidence, 999_000).text
     assert period.until_ms == until_s * 1_000
     assert ("1/orders" in "".join(describe_unseen(period)), "of 1 queue since" in text) == (is_unseen, is_unseen)
+
+
+def test_inventory_shows_no_loss_in_an_unreadable_queue():
+    sent = SENT._replace(account="1", queue="orders")
+
+    states = [judge([sent], FIRST, RESTARTED, {}, [("1", name)])["state"] for name in ("orders", "other")]
+
+    assert states == [OPEN, LOST]
+
+
+@pytest.mark.parametrize(("mended_ms", "unseen"), [(None, ["damaged"]), (985_000, ["damaged"]), (980_000, [])])
+def test_unreadable_queue_lacks_evidence_until_it_is_counted_again(mended_ms, unseen):
+    reads = [
+        *build_inventories(200_000, {}, [("1", "damaged")]),
+        *(build_inventories(mended_ms, {}) if mended_ms else ()),
+    ]
+    stores = Stores(
+        {"first": writer("a", "x", 0, 999, **COUNTING)}, [Recorded(one.read_ms, "first", one) for one in reads]
+    )
+    sightings = [
+        Sighting(account="1", queue=name, incarnation="first", seen_ms=101_000) for name in ("damaged", "orders")
+    ]
+    ledger = Ledger({60_000: dict.fromkeys(COUNTS, 0) | {"open": 2}}, sightings=sightings)
+
+    period = ledger.find_period(Evidence(stores=stores), 0, 999_000, is_running=True)
+
+    assert [one.queue for one in period.unseen] == unseen
+
+
+def test_rounds_of_a_count_that_began_again_are_evidence():
+    files = [FileSummary("", node="a", incarnation="first", counted=((100, 90), (200, 1), (300, 1)))]
+
+    own = CensusProgress().add(files, 400).describe_stores(files, 400).writers["first"]
+
+    assert (own.round_ms, own.counted_ms) == (300, 90)
+
+
+@pytest.mark.parametrize("name", ["orders", "orders.fifo"])
+def test_listed_message_has_the_kind_of_its_queue_and_its_loss_is_explained(name):
+    evidence = Evidence(began_ms=190_000, counted_ms=0, recorded_ms=10**7)
+    steps = [one._replace(queue=name) for one in (census(200, A, B), census(400, B))]
+
+    row = judge_at_once(add_listed(steps, evidence), evidence)[A]
+
+    assert (row["is_fifo"], row["timeline"]) == (name == "orders.fifo", [])
+    assert [one["detail"] for one in row["findings"]] == [ONLY_LISTED]
+
+
+@pytest.mark.parametrize(("acknowledged", "noun"), [(0, "messages"), (20, "acknowledged messages")])
+def test_listed_messages_are_not_called_acknowledged(acknowledged, noun):
+    tally = Tally(status=Status.VIOLATION, kind=Kind.LOST, cause="", cause_ms=0, count=20, first_ms=1, last_ms=1)
+
+    verdict = decide_verdict(Totals(acknowledged), Integrity(), [tally], 20, followed=20)
+
+    assert verdict.reasons[0] == f"20 {noun} are lost"
+
+
+@pytest.mark.parametrize("is_listed", [True, False])
+def test_listed_message_is_not_late(is_listed):
+    evidence = Evidence(began_ms=190_000, counted_ms=0, recorded_ms=10**7)
+    steps = [*[census(200, A)] * is_listed, step("received", 300), step("deleted", 301)]
+    row = judge_at_once(add_listed(steps, evidence), evidence)[A]
+    columns = ", ".join(f":{name} AS {name}" for name in ("is_closed", "is_heard", "is_known", "is_followed"))
+
+    with closing(sqlite3.connect(":memory:")) as database:
+        assert database.execute(f"SELECT {IS_LATE} FROM (SELECT {columns})", row).fetchone() == (not is_listed,)

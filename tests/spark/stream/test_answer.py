@@ -34,7 +34,8 @@ def test_no_minute_is_proven_without_a_time(until_ms: int, verdict: str) -> None
 def test_a_stream_prints_its_verdict_and_the_reasons_against_a_proof() -> None:
     statement = Statement(text="The line.", from_ms=0, until_ms=1)
 
-    assert format_answer(PROOF, statement) == "audit: The line. Verdict: proven.\n"
-    assert format_answer(Verdict(State.VIOLATED, 1, ("1 is lost",)), statement) == (
-        "audit: 1 is lost\naudit: The line. Verdict: violated.\n"
+    assert format_answer(PROOF, statement, "/audit") == "audit: The line. Verdict: proven.\n"
+    assert format_answer(Verdict(State.VIOLATED, 1, ("1 is lost",)), statement, "/audit") == (
+        "audit: 1 is lost\naudit: the message ids are in the Parquet table /audit/findings\n"
+        "audit: The line. Verdict: violated.\n"
     )

@@ -20,6 +20,7 @@ from cqs.journal.options import JournalOptions
 from cqs.node import census, shard_census
 from cqs.queue import QueueName
 from cqs.service import queues
+from cqs.store.interface import Unreadable
 from cqs.store.scans import StoreScans
 from cqs.testing.clock import ManualClock
 from cqs.topic import KEPT_ACCOUNT
@@ -301,11 +302,11 @@ async def test_the_first_round_and_one_after_a_gap_record_all_queues(node, queue
     assert read_inventories(node) == [entries, entries]
 
 
-async def test_nothing_is_counted_while_a_queue_is_left_out_of_the_inventory(node, queue, monkeypatch):
+async def test_nothing_is_counted_while_the_store_fails_to_give_an_inventory(node, queue, monkeypatch):
     with monkeypatch.context() as patch:
         patch.setattr(node.bench.store, "list_names", AsyncMock(return_value=[queue.key]))
         patch.setattr(node.bench.store, "queues", AsyncMock(return_value=[]))
-        patch.setattr(node.bench.store, "find", AsyncMock(side_effect=StoreUnavailable("The queue is damaged.")))
+        patch.setattr(node.bench.store, "find", AsyncMock(side_effect=StoreUnavailable("away")))
         await node.step()
     assert (read_inventories(node), node.counted_ms) == ([], NOTHING_COUNTED_MS)
 
@@ -362,3 +363,60 @@ async def test_the_next_day_shows_a_queue_gone_that_left_before_its_first_count(
     await node.step(86_400_000)
 
     assert max(list_absences(node, queue)) > sent_ms
+
+
+def count_rounds(node):
+    return sum(bool(line.counted_ms) for line in node.lines)
+
+
+async def test_a_round_that_fails_without_progress_leaves_no_record(node, queue):
+    await node.send(queue)
+    await node.step()
+    node.bench.store.fail("find", StoreUnavailable("away"), times=3)
+    for _ in range(3):
+        await node.step()
+    assert count_rounds(node) == 1
+
+    await node.step()
+    assert count_rounds(node) == 2
+
+
+async def test_each_round_through_a_backlog_leaves_a_record(node, monkeypatch):
+    monkeypatch.setattr(census, "ROUND_SHARDS", 1)
+    for name in "abcd":
+        await node.bench.create(name)
+    for _ in range(3):
+        await node.step()
+
+    assert (count_rounds(node), node.counted_ms) == (3, NOTHING_COUNTED_MS)
+
+
+@pytest.mark.parametrize("good_rounds", [0, 1])
+async def test_an_unreadable_definition_holds_up_only_its_own_queue(node, queue, monkeypatch, good_rounds):
+    store, damaged = node.bench.store, await node.bench.create("damaged")
+    find, listing = store.find, AsyncMock(return_value=[queue])
+
+    async def find_readable(key):
+        if key == damaged.key:
+            raise Unreadable("The definition can't be read.")
+        return await find(key)
+
+    def read_unreadable():
+        return [decode_inventory(line.inventory).unreadable for line in node.lines if line.inventory][-1]
+
+    await node.send(queue)
+    sent = await node.send(damaged, 2)
+    for _ in range(good_rounds):
+        await node.step()
+    with monkeypatch.context() as patch:
+        patch.setattr(store, "list_names", AsyncMock(return_value=[queue.key, damaged.key]))
+        patch.setattr(store, "queues", listing)
+        patch.setattr(store, "find", find_readable)
+        for _ in range(4):
+            await node.step()
+    assert (read_unreadable(), listing.await_count) == (((damaged.account, "damaged"),), 1)
+    assert (node.counted_ms, node.gone) == (node.bench.clock.now_ms(), set())
+
+    await store.delete(damaged, sent[:1])
+    await node.step()
+    assert (read_unreadable(), node.gone) == ((), {sent[0]})
