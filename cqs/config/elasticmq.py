@@ -25,6 +25,7 @@ _NON_FILE_INCLUDE = re.compile(
     re.MULTILINE | re.VERBOSE,
 )
 _OWN_DEFAULTS = ("application.conf", "application", "reference.conf")
+_NUMBER = re.compile(r"\s*\+?(\d+\.?\d*|\.\d+)([eE][+-]?\d+)?\s*")
 _DURATIONS = {
     "defaultVisibilityTimeout": "VisibilityTimeout",
     "delay": "DelaySeconds",
@@ -34,9 +35,10 @@ _DURATIONS = {
 
 
 def translate(text: str, path: Path, environ: Mapping[str, str]) -> tuple[dict[str, Any], list[str]]:
-    """Returns ElasticMQ's file as the content of a TOML file, and warnings of what is not taken over. Raises
-    ValueError; UnreadableText for an included file."""
+    """Returns ElasticMQ's file as the content of a TOML file, and warnings of what is not taken over or is likely a
+    mistake. Raises ValueError; UnreadableText for an included file."""
     ignored: list[str] = []
+    doubts: list[str] = []
     root = Section(_parse(text, path, environ, ignored))
     rest, aws = root.section("rest-sqs"), root.section("aws")
     settings = {"port": rest.text("bind-port"), "region": aws.text("region")}
@@ -48,12 +50,12 @@ def translate(text: str, path: Path, environ: Mapping[str, str]) -> tuple[dict[s
     if host := rest.text("bind-hostname"):
         ignored.append(f"rest-sqs.bind-hostname (to listen there, pass --host {host})")
     declared = root.section("queues")
-    queues = {name: _translate_queue(name, declared.section(name), ignored) for name in declared.names()}
+    queues = {name: _translate_queue(name, declared.section(name), ignored, doubts) for name in declared.names()}
     for queue in queues.values():
         if target := queues.get(queue.get("dead_letter", "")):
             queue["dead_letter"] = target["name"]  # with the suffix that `fifo = true` adds
     table, warnings = to_table(LENIENCY | settings, list(queues.values()))
-    return table, [*describe_ignored([*ignored, *root.ignored()]), *warnings]
+    return table, [*describe_ignored([*ignored, *root.ignored()]), *doubts, *warnings]
 
 
 def _parse(text: str, path: Path, environ: Mapping[str, str], ignored: list[str]) -> dict[str, object]:
@@ -92,7 +94,7 @@ def _as_written(value: hocon.HoconValue | None) -> object:
     return None if value is None or hocon.is_null(value) else value.raw
 
 
-def _translate_queue(name: str, queue: Section, ignored: list[str]) -> dict[str, Any]:
+def _translate_queue(name: str, queue: Section, ignored: list[str], doubts: list[str]) -> dict[str, Any]:
     if isinstance(queue.peek("fifo"), dict):
         raise ValueError(f'{queue.path}.fifo: a name with a dot needs quotes: "{name}.fifo"')
     fifo = _convert(queue, "fifo", "switch")
@@ -100,7 +102,7 @@ def _translate_queue(name: str, queue: Section, ignored: list[str]) -> dict[str,
         name += FIFO
     elif fifo == "false" and name.endswith(FIFO):
         ignored.append(f"{queue.path}.fifo (its name makes it a FIFO queue)")
-    attributes = {ours: _convert(queue, theirs, "duration") for theirs, ours in _DURATIONS.items()}
+    attributes = {ours: _convert_duration(queue, theirs, doubts) for theirs, ours in _DURATIONS.items()}
     attributes["MaximumMessageSize"] = _convert(queue, "maximumMessageSize", "size")
     if name.endswith(FIFO):
         attributes["ContentBasedDeduplication"] = _convert(queue, "contentBasedDeduplication", "switch")
@@ -117,6 +119,19 @@ def _translate_queue(name: str, queue: Section, ignored: list[str]) -> dict[str,
             raise ValueError(f"{dead.path} needs name and maxReceiveCount")
         entry |= to_dead_letter(target, count)
     return entry
+
+
+def _convert_duration(queue: Section, key: str, doubts: list[str]) -> str:
+    """Takes a duration as `_convert` does. Adds a warning to `doubts` if it has no unit: SQS counts seconds, but HOCON
+    counts milliseconds."""
+    written = str(queue.peek(key))
+    seconds = _convert(queue, key, "duration")
+    if _NUMBER.fullmatch(written) and float(written):
+        doubts.append(
+            f"{queue.path}.{key} = {written} has no unit, so it means milliseconds, as in ElasticMQ, and gives "
+            f"{seconds} s: write {written} seconds or {written} ms"
+        )
+    return seconds
 
 
 def _convert(section: Section, key: str, kind: str) -> str:

@@ -4,7 +4,11 @@
 #   docker run -p 127.0.0.1:9324:9324 -v cqs:/var/lib/cqs cqs
 FROM python:3.14-slim AS build
 COPY . /source
-RUN if [ -f /source/pyproject.toml ]; then echo /source; else ls /source/cqs_server-*.whl; fi > /package
+# A clone of CQS, or else its newest wheel. The folder may be another Python project.
+RUN if grep -qs '^name = "cqs-server"' /source/pyproject.toml; then echo /source; \
+    else ls /source/cqs_server-*.whl | sort -V | tail -1 | grep . \
+    || { echo "Put the wheel of CQS into the folder that you build, and keep it out of .dockerignore." >&2; exit 1; }; \
+    fi > /package
 RUN python -m venv /opt/cqs && /opt/cqs/bin/pip install --no-cache-dir "$(cat /package)[postgres,redis,cassandra,otel,s3]"
 RUN install -m 644 /source/deploy/compose/entrypoint.py /opt/cqs/entrypoint.py
 
@@ -26,8 +30,10 @@ CMD ["audit", "--help"]
 
 # The server comes last, which makes it the default target.
 FROM python:3.14-slim
-# For the health checks that people write in their own Compose files.
-RUN apt-get update && apt-get install -y --no-install-recommends curl && rm -rf /var/lib/apt/lists/*
+# For the health checks that people write in their own Compose files. Those for ElasticMQ expect BusyBox's wget,
+# whose --spider sends GET.
+RUN apt-get update && apt-get install -y --no-install-recommends curl busybox && rm -rf /var/lib/apt/lists/*
+RUN ln -s "$(command -v busybox)" /usr/bin/wget
 # The user that deploy/kubernetes runs it as.
 RUN useradd --system --uid 999 --create-home --home-dir /var/lib/cqs cqs
 COPY --from=build /opt/cqs /opt/cqs

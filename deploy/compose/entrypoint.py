@@ -3,6 +3,8 @@
 `docker run -p` forwards to the container's own address, never to its loopback. So a server without a `host` setting
 listens on all addresses, but only where that leaves it to `-p` who gets in: not in the host's network, and not in a
 Kubernetes pod, which the whole cluster reaches. A `host` that is set needs `open_to_network` as it does everywhere.
+
+The image can take the place of ElasticMQ's: it reads the file that is mounted or named for that server.
 """
 
 from __future__ import annotations
@@ -19,6 +21,8 @@ from urllib.error import HTTPError
 from urllib.request import HTTPSHandler, ProxyHandler, build_opener
 
 INTERFACES = Path("/sys/class/net")
+ELASTICMQ_FILE = Path("/opt/elasticmq.conf")
+_ELASTICMQ_OPTION = "-Dconfig.file="
 _URL_FILE = "cqs-endpoint"
 """In the temporary directory. It tells the health check where the server listens, which its flags may decide."""
 
@@ -26,6 +30,19 @@ _URL_FILE = "cqs-endpoint"
 def is_isolated(environ: Mapping[str, str]) -> bool:
     """Whether the container has a network of its own: there it sees virtual interfaces only, and no network card."""
     return "KUBERNETES_SERVICE_HOST" not in environ and INTERFACES.is_dir() and not any(INTERFACES.glob("*/device"))
+
+
+def translate_arguments(arguments: list[str]) -> list[str]:
+    """Returns the arguments for `cqs`. ElasticMQ's `-Dconfig.file=FILE` becomes `serve --config FILE`."""
+    if arguments and arguments[0].startswith(_ELASTICMQ_OPTION):
+        return ["serve", "--config", arguments[0].removeprefix(_ELASTICMQ_OPTION), *arguments[1:]]
+    return arguments
+
+
+def find_mounted_file(environ: Mapping[str, str]) -> dict[str, str]:
+    """Returns the variable that makes a file at ElasticMQ's path the default of `--config`. A folder counts too, so
+    that the server refuses it: Docker mounts one in place of a file that is missing."""
+    return {"CQS_CONFIG": str(ELASTICMQ_FILE)} if ELASTICMQ_FILE.exists() and not environ.get("CQS_CONFIG") else {}
 
 
 def prepare_server(arguments: list[str], environ: Mapping[str, str]) -> dict[str, str]:
@@ -72,7 +89,9 @@ def run_command() -> None:
     from cqs.util.init_process import leave_process_1
 
     leave_process_1()  # before `prepare_server` imports the server
+    sys.argv[1:] = translate_arguments(sys.argv[1:])
     if sys.argv[1:2] == ["serve"]:
+        os.environ.update(find_mounted_file(os.environ))
         os.environ.update(prepare_server(sys.argv[2:], os.environ))
     from cqs.__main__ import main
 

@@ -30,6 +30,20 @@ pytestmark = [
 DOCKERFILE = ROOT / "deploy" / "compose" / "Dockerfile"
 DEBIAN, DEBIAN_PYTHON = "bookworm", "3.11"
 URL = "http://127.0.0.1:9324"
+ELASTICMQ = """
+include classpath("application.conf")
+node-address { protocol = http, host = "*", port = 9324, context-path = "" }
+rest-sqs { enabled = true, bind-port = 9324, bind-hostname = "0.0.0.0", sqs-limits = strict }
+rest-stats { enabled = true, bind-port = 9325 }
+aws { region = us-east-1, accountId = 000000000000 }
+queues { events { defaultVisibilityTimeout = 10 seconds } }
+"""
+WGET_CHECKS = (
+    "wget -q -O - http://localhost:9324/?Action=ListQueues",
+    "wget -q -O /dev/null http://127.0.0.1:9324/health",
+    "wget --no-verbose --tries=1 --spider http://localhost:9324/health",
+    "wget -q --spider http://localhost:9324/?Action=ListQueues",
+)
 
 
 def run(*words):
@@ -109,10 +123,16 @@ def serving(inside, config):
         assert process.returncode == 0, output
 
 
-def test_the_built_image_serves_as_its_user_is_healthy_stops_and_keeps_a_message(buildah, wheels):
+@pytest.fixture(scope="module")
+def image(buildah, wheels):
+    """The configuration of the server's image, and a container of it."""
     build(buildah, wheels, "--tag=cqs")
     config = json.loads(run(*buildah, "inspect", "--type=image", "cqs"))["Docker"]["config"]
-    container = run(*buildah, "from", "--pull=never", "cqs")
+    return config, run(*buildah, "from", "--pull=never", "cqs")
+
+
+def test_the_built_image_serves_as_its_user_is_healthy_stops_and_keeps_a_message(buildah, image):
+    config, container = image
 
     with private_network() as network:
         inside = *network, *buildah, "run", "--isolation=chroot", container, "--"
@@ -137,6 +157,32 @@ def test_the_built_image_serves_as_its_user_is_healthy_stops_and_keeps_a_message
         assert "messages.db" in run(*inside, "ls", volume).split()
         with serving(inside, config):
             assert [one["Body"] for one in call("ReceiveMessage", QueueUrl=queue)["Messages"]] == ["two teas"]
+
+
+def test_the_built_image_takes_the_place_of_elasticmqs(buildah, image, tmp_path):
+    config, container = image
+    (file := tmp_path / "elasticmq.conf").write_text(ELASTICMQ)
+    file.chmod(0o644)
+
+    with private_network() as network:
+        mount = f"--volume={file}:/opt/elasticmq.conf:ro"
+        inside = *network, *buildah, "run", "--isolation=chroot", mount, container, "--"
+
+        def call(path):
+            return run(*inside, "wget", "-Y", "off", "-q", "-O", "-", f"http://localhost:9324{path}")
+
+        def check_health():
+            checks = ([*inside, "env", "-u", "http_proxy", *one.split()] for one in WGET_CHECKS)
+            return {subprocess.run(check, capture_output=True).returncode for check in checks}
+
+        assert 0 not in check_health()
+        with serving(inside, config):
+            assert check_health() == {0}
+            assert "http://localhost:9324/000000000000/events<" in call("/?Action=ListQueues")
+            call("/queue/events?Action=SendMessage&MessageBody=tea")
+            assert "<Body>tea<" in call("/000000000000/events?Action=ReceiveMessage")
+        with serving(inside, config | {"Cmd": ["-Dconfig.file=/opt/elasticmq.conf"]}):
+            assert check_health() == {0}
 
 
 def test_the_audit_image_proves_a_run_as_its_user(buildah, wheels):

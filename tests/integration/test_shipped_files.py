@@ -88,14 +88,3 @@ def test_every_relative_link_leads_to_a_written_file_or_is_a_known_exception(unp
 
     assert "deploy/prometheus/alerts.yml" in targets
     assert {name for name in missing if not any(fnmatch(name, one) for one in ONLY_IN_THE_REPOSITORY)} == set()
-
-
-@pytest.mark.parametrize("files", [["cqs_server-1.whl"], ["pyproject.toml", "cqs_server-1.whl"]])
-def test_the_image_installs_a_clone_or_else_the_wheel(unpacked, tmp_path, files):
-    (line,) = re.findall(r"(?m)^RUN (.*) > /package$", (unpacked / "deploy/compose/Dockerfile").read_text())
-    for name in files:
-        (tmp_path / name).touch()
-
-    chosen = subprocess.check_output(["sh", "-c", line.replace("/source", str(tmp_path))], text=True)
-
-    assert chosen.strip() == str(tmp_path if "pyproject.toml" in files else tmp_path / files[0])

@@ -114,6 +114,17 @@ def test_elasticmq_file_declares_its_queues(read):
     )
 
 
+@pytest.mark.parametrize(
+    ("written", "is_warned"),
+    [("30", True), ('"30"', True), ("1.5", True), ("0", False), ("30s", False), ("30 ms", False)],
+)
+def test_elasticmq_duration_without_a_unit_gets_a_warning(read, written, is_warned):
+    warnings = read("e.conf", f"queues {{ a.defaultVisibilityTimeout = {written} }}").warnings
+
+    assert len(warnings) == is_warned
+    assert all("a.defaultVisibilityTimeout" in one and "milliseconds" in one and "gives 0 s" in one for one in warnings)
+
+
 def test_goaws_file_declares_its_queues(read):
     loaded = read("goaws.yaml", GOAWS)
 

@@ -85,6 +85,47 @@ def test_of_servers_that_are_not_ready_only_a_standby_is_healthy(interfaces, rol
             entrypoint.check_health()
 
 
+def test_a_file_at_elasticmqs_path_is_read_unless_another_is_named(interfaces, tmp_path, monkeypatch):
+    monkeypatch.setattr(entrypoint, "ELASTICMQ_FILE", file := tmp_path / "elasticmq.conf")
+    assert entrypoint.find_mounted_file({}) == {}
+    file.write_text('rest-sqs { bind-port = 9400, bind-hostname = "0.0.0.0" }')
+    environ = entrypoint.find_mounted_file({})
+
+    assert entrypoint.prepare_server([], environ) == OPEN
+    assert (tmp_path / "cqs-endpoint").read_text().endswith(":9400")
+    assert entrypoint.find_mounted_file({"CQS_CONFIG": "/etc/cqs.toml"}) == {}
+
+
+def test_elasticmqs_command_starts_the_server():
+    assert entrypoint.translate_arguments(["-Dconfig.file=/a.conf"]) == ["serve", "--config", "/a.conf"]
+    assert entrypoint.translate_arguments(["--version"]) == ["--version"]
+
+
+@pytest.mark.parametrize(
+    ("project", "versions", "chosen"),
+    [
+        (ROOT.joinpath("pyproject.toml").read_text(), ["0.9.0"], ""),
+        (None, ["0.9.0"], "cqs_server-0.9.0-py3-none-any.whl"),
+        ('[project]\nname = "shop"', ["0.9.0", "0.10.0"], "cqs_server-0.10.0-py3-none-any.whl"),
+        ('[project]\nname = "shop"', [], None),
+    ],
+    ids=["clone", "wheel", "project with wheels", "project"],
+)
+def test_the_image_installs_a_clone_or_else_the_newest_wheel(tmp_path, project, versions, chosen):
+    (line,) = re.findall(r"(?ms)^RUN (if .*?) > /package$", (ROOT / "deploy/compose/Dockerfile").read_text())
+    if project:
+        (tmp_path / "pyproject.toml").write_text(project)
+    for name in ("shop-1.0", *(f"cqs_server-{version}" for version in versions)):
+        (tmp_path / f"{name}-py3-none-any.whl").touch()
+
+    done = subprocess.run(["sh", "-c", line.replace("/source", str(tmp_path))], capture_output=True, text=True)
+
+    if chosen is None:
+        assert (done.returncode, "Put the wheel of CQS" in done.stderr) == (1, True)
+    else:
+        assert (done.returncode, done.stdout) == (0, f"{tmp_path / chosen}\n")
+
+
 def test_the_last_stage_installs_curl_while_it_is_root():
     stage = (ROOT / "deploy" / "compose" / "Dockerfile").read_text().rpartition("\nFROM ")[2]
 
