@@ -12,7 +12,7 @@ from typing import BinaryIO
 
 from cqs.errors import CqsError
 from cqs.util import system
-from cqs.util.files import lock, sync
+from cqs.util.files import give_to_owner, lock, sync
 
 
 def is_private(status: os.stat_result) -> bool:
@@ -39,10 +39,13 @@ def make_private_file(path: Path, content: bytes) -> None:
 
 
 @contextmanager
-def replacing(path: Path) -> Iterator[BinaryIO]:
+def replacing(path: Path, data_dir: Path | None = None) -> Iterator[BinaryIO]:
     """Yields the new file NAME.partial, which only its owner can read. If the block succeeds, that replaces the path,
     atomically and durably; otherwise it is removed. A partial file that a killed process left is removed first. Raises
-    OSError, and CqsError if another process is replacing the path."""
+    OSError, and CqsError if another process is replacing the path.
+
+    If the path's folder belongs to the owner of `data_dir`, what root writes there is that user's from the start, so
+    that the user's next run can replace it."""
     partial = path.with_name(f"{path.name}.partial")
     with suppress(FileNotFoundError), open(partial, "r+b") as left:
         _hold(left, partial)
@@ -50,6 +53,8 @@ def replacing(path: Path) -> Iterator[BinaryIO]:
     with open(partial, "xb", opener=lambda name, flags: os.open(name, flags, 0o600)) as file:
         _hold(file, partial)
         try:
+            if data_dir and data_dir.stat().st_uid == path.parent.stat().st_uid:
+                give_to_owner(data_dir, partial)
             yield file
             file.flush()
             system.sync(file.fileno())

@@ -17,7 +17,7 @@ from tests.support.waiting import wait_until
 
 SYSTEM_PYTHON = "/usr/bin/python3"
 """The tests' own interpreter may be in a home directory, which the user `cqs` can't read."""
-_PATH = "/opt/cqs/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+_PATH = "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 
 class Guide:
@@ -102,19 +102,20 @@ def run_shell(host: Host, script: str, user: str = "root", typed: str = "", **va
 
 
 def install_cqs(network: Network, pip_command: str, hosts: list[Host]) -> None:
-    """Does step 1 of one server in each host's folder, with only the wheel. The hosts reach no package index, so pip
-    runs once, outside, and they share its environment."""
+    """Does step 1 of one server in each host's folder, with the wheel and an older one. The hosts reach no package
+    index, so pip runs once, outside, and they share its environment."""
     environment = network.folder / "environment"
     wheel.build(ROOT, "wheel", network.folder)
+    (network.folder / "cqs_server-0.1.0-py3-none-any.whl").touch()
     subprocess.run([SYSTEM_PYTHON, "-m", "venv", "--without-pip", environment], check=True)
     pip = shlex.join([sys.executable, "-m", "pip", "--python", str(environment)])
-    command = f"{pip} {pip_command.removeprefix('pip ')} -q --no-compile"
+    command = f"{pip} {pip_command.partition('pip ')[2]} -q --no-compile"
     subprocess.run(["env", "-u", "PYTHONPATH", "bash", "-ec", command], cwd=network.folder, check=True)
     script = re.sub(
         r"(?m)^.*pip install.*", f"ln -sT {environment} /opt/cqs", Guide("one-server.md").find_block("useradd")
     )
     for host in hosts:
-        for path in ("/opt", "/var/lib"):
+        for path in ("/opt", "/var/lib", "/usr/local/bin"):
             host.make_private(path)
         run_shell(host, script)
 

@@ -76,7 +76,7 @@ class Installation:
         self.settings = tomllib.loads(self.config)
         self.url = self.settings["public_url"]
         self.certificate, self.key = self.authority.issue(urlsplit(self.url).hostname, *names)
-        install_cqs(network, self.guide.find_command("pip install"), self.hosts)
+        install_cqs(network, self.guide.find_command("/opt/cqs/bin/pip install"), self.hosts)
 
     def configure_servers(self):
         for host in self.hosts:
@@ -178,7 +178,7 @@ def test_the_guide_of_one_server(network):
 
     def find_step(part):
         """`Service` stands in for systemctl, and the machine has the packages."""
-        return re.sub(r"(?m)^(systemctl|apt-get) .*", "", guide.find_block(part))
+        return re.sub(r"(?m)^(systemctl|apt-get) .*", "true", guide.find_block(part))
 
     def ask_prometheus(path):
         return json.loads(host.fetch(f"http://127.0.0.1:9090/api/v1/{path}")[1])["data"]
@@ -188,7 +188,6 @@ def test_the_guide_of_one_server(network):
     application_key = create_users(host, find_step("cqs user add"))
     server = Service(host, "/etc/systemd/system/cqs.service")
     server.start()
-    server.wait("http://127.0.0.1:9324/ready")
     print(run_shell(host, find_step("cqs doctor")))
     run_shell(host, find_step("apt-get"))
     prometheus = Service(host, "/lib/systemd/system/prometheus.service")
@@ -208,7 +207,21 @@ def test_the_guide_of_one_server(network):
     loaded = ask_prometheus("rules")["groups"]
     assert {one["name"]: len(one["rules"]) for one in loaded} == {one["name"]: len(one["rules"]) for one in shipped}
     wait_until(lambda: [one["health"] for one in ask_prometheus("targets")["activeTargets"]] == ["up"], 120)
-    run_shell(host, guide.find_block("install -d -o cqs -g cqs -m 700 /backup").replace("/backup/", "/var/lib/backup/"))
+
+    def paste(script):
+        """Runs it as root. The next run of the timer must succeed, and nothing of the service's may be root's."""
+        run_shell(host, script.replace("/backup/", "/var/lib/backup/"))
+        unit = parse_variables(run_shell(host, "cat /etc/systemd/system/cqs-backup.service"))
+        run_shell(host, unit["ExecStart"].replace("/backup/", "/var/lib/backup/"), unit["User"])
+        assert run_shell(host, "find /var/lib/cqs /var/lib/backup/cqs ! -user cqs") == ""
+
+    paste(find_step("cqs-backup.timer"))
+    server.stop()
+    paste(find_step("rescued.db"))
+    paste(guide.find_command("cqs restore /backup") + " --replace")
+    paste(Guide("operations.md").find_command("cqs key reseal --config"))
+    server.start()
+    server.wait("http://127.0.0.1:9324/ready")
     server.stop()
 
 
@@ -250,7 +263,7 @@ def test_the_guide_of_the_pair(network):
     application.exchange()
     first.stop()
     restore = guide.find_block("pg_restore") + guide.find_command("cqs key reseal")
-    run_shell(first.host, re.sub(r"pg_dump .*", restore, backup), PGPASSWORD=password)
+    run_shell(first.host, re.sub(r"\(umask .*", restore, backup), PGPASSWORD=password)
     site.start_servers(first, second)
     wait_until(lambda: site.probe(f"{site.url}/ready") == 200, 120)
     application.waiting = dumped

@@ -36,7 +36,8 @@ def command(file: Path, allow_damaged: bool, **given: object) -> None:
     """Copy all queues, topics, messages and users of an embedded server to FILE, also while it runs.
 
     The copy shows one moment. FILE is replaced only by a complete and verified copy of the same server, and only you
-    can read it. The master key is not in it: keep that separately.
+    can read it. In a folder of the server's user, root's copy belongs to that user. The master key is not in it: keep
+    that separately.
     """
     if str(file) == "-":
         raise click.BadParameter("a backup is verified on disk, and can't go to standard output", param_hint="FILE")
@@ -45,17 +46,16 @@ def command(file: Path, allow_damaged: bool, **given: object) -> None:
     backend = build_backend(config, SystemClock())
     warn_of_other_store(loaded, backend)
     backups = backend.open_backups()
-    master = find_cipher(config)
+    master, folder = find_cipher(config), resolve_data_dir(config.storage)
 
     def check(contents: BackupContents) -> None:
         check_damage(contents, master, is_allowed=allow_damaged)
         if contents.replaced is not None:
             unverified = list_locked(list_data_keys(contents.identities), master)
             if set(unverified) - set(list_data_keys(contents.replaced)):
-                _keep_previous(file)
+                _keep_previous(file, folder)
 
     contents = backups.write(file, check, partial(build_message_check, master))
-    folder = resolve_data_dir(config.storage)
     key = "the setting master_key" if config.security.master_key else folder / MASTER_KEY_FILE
     if not is_decrypted(config, contents.identities):
         key = "the master key that the server runs with (this command has none that decrypts the backup)"
@@ -70,9 +70,9 @@ def command(file: Path, allow_damaged: bool, **given: object) -> None:
         click.echo("The backup is on the same disk as the data: copy it to another machine.")
 
 
-def _keep_previous(file: Path) -> None:
+def _keep_previous(file: Path, data_dir: Path) -> None:
     kept = file.with_name(f"{file.name}.previous")
-    with file.open("rb") as old, replacing(kept) as copy:
+    with file.open("rb") as old, replacing(kept, data_dir) as copy:
         shutil.copyfileobj(old, copy)
     click.echo(
         f"cqs: the data keys have changed, and can't be verified without the server's master key, so the last backup "

@@ -72,7 +72,7 @@ class SqliteBackups:
         began_ms, file = self._clock.now_ms(), file.resolve()
         with _reading(self._file) as source:
             self._check_replaceable(file, schema.read_secret(source))
-        with replacing(file) as partial:
+        with replacing(file, self._folder) as partial:
             contents = replace(_copy(self._file, Path(partial.name), messages), replaced=_read_replaced(file))
             if contents.fault and file.exists() and file.stat().st_size:
                 raise CqsError(
@@ -104,13 +104,12 @@ class SqliteBackups:
             if has_data and not may_replace:
                 raise CqsError(f"{self._folder} has data. --replace moves it aside; or choose another data directory.")
             is_intact = _check_seal(file)
-            with replacing(self._file) as partial:
+            with replacing(self._file, self._folder) as partial:
                 contents = replace(_copy(file, Path(partial.name), messages), is_unsealed=is_intact is None)
                 if is_intact is False:
                     contents = replace(contents, fault=f"{file} is damaged: its checksum is wrong")
                 check(contents)
                 _update(Path(partial.name), revise(contents.identities))
-                files.give_to_owner(self._folder, Path(partial.name))
                 kept = self._keep(old) if has_data else None
             for path in {*old, self._folder / MARK_NAME} - {self._file}:
                 path.unlink(missing_ok=True)

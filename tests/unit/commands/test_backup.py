@@ -175,8 +175,8 @@ async def test_a_restore_that_stops_after_its_rename_starts_no_server_and_can_be
     replacing = backup.replacing
 
     @contextmanager
-    def replace_and_stop(path):
-        with replacing(path) as file:
+    def replace_and_stop(*paths):
+        with replacing(*paths) as file:
             yield file
         raise CqsError("killed")
 
@@ -263,6 +263,19 @@ def test_what_root_writes_belongs_to_the_owner_of_the_data_directory(site):
     run("backup", site.file, "--data-dir", site.new.folder)
 
     assert {one.stat().st_uid for one in site.new.folder.iterdir()} == {owner}
+
+
+@pytest.mark.parametrize(("folders_owner", "owner"), [(999, 999), (998, 0), (0, 0)])
+def test_roots_backup_belongs_to_the_servers_user_only_in_a_folder_of_that_user(site, tmp_path, folders_owner, owner):
+    if os.geteuid():
+        absent("needs to give a file to another user", "be root")
+    (folder := tmp_path / "backups").mkdir()
+    os.chown(folder, folders_owner, -1)
+    os.chown(site.home.folder, 999, -1)
+
+    run("backup", folder / "cqs.db", "--data-dir", site.home.folder)
+
+    assert [(one.stat().st_uid, one.stat().st_mode & 0o777) for one in folder.iterdir()] == [(owner, 0o600)]
 
 
 def test_roots_first_user_and_copied_master_key_belong_to_the_owner_and_doctor_names_other_files(site):
