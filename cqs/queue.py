@@ -16,6 +16,7 @@ from __future__ import annotations
 from enum import StrEnum
 from functools import lru_cache
 from sys import intern
+from urllib.parse import unquote
 
 import msgspec
 from msgspec.structs import force_setattr
@@ -207,6 +208,21 @@ def _share_tags(*items: tuple[str, str]) -> dict[str, str]:
 def derive_storage_id(queue_uid: int, generation: int, shard: int = 0) -> int:
     """Returns the id under which a shard's messages are stored. Stored data bears it, so it must never change."""
     return (derive_uid(queue_uid, shard) if shard else queue_uid) << GENERATION_BITS | generation
+
+
+def trim_url(url: str) -> str:
+    """Returns a queue's URL without what a server ignores after the name: a slash, a query and a fragment."""
+    return url.partition("#")[0].partition("?")[0].removesuffix("/")
+
+
+def name_of_url(url: str) -> str:
+    """Returns the name in a queue's URL, as a server reads it. A name is returned unchanged."""
+    return unquote(trim_url(url).rpartition("/")[2])
+
+
+def is_fifo_url(url: str) -> bool:
+    """Returns whether a URL or name is that of a FIFO queue."""
+    return name_of_url(url).endswith(".fifo")
 
 
 def name_of_arn(arn: str) -> QueueName | None:

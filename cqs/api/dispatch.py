@@ -27,6 +27,7 @@ import msgspec
 import structlog
 
 from cqs.action_table import ACTIONS
+from cqs.api import optional_calls
 from cqs.api.admission import Admission, weigh
 from cqs.api.auth.access import Access
 from cqs.api.auth.authenticator import Proxies
@@ -231,6 +232,8 @@ class Dispatcher:
         request_id = self.request_ids.next()
         action = code = ""
         permit: Permit | None = None
+        given: Shape | None = None
+        is_declined = False
         try:
             if request.method == b"OPTIONS":
                 self.origins.check(head, request.method)
@@ -253,7 +256,7 @@ class Dispatcher:
                         if len(request.body) <= UNCOUNTED_BYTES:
                             await self.admission.wait(permit, size, 0)
                         else:
-                            del given  # The memory for requests counts one copy.
+                            given = None  # The memory for requests counts one copy.
                             await self.admission.wait(permit, size, len(request.body))
                             _, given = await codec.read(request, head)
                 context = self.create_context(request, head, caller, action, permit)
@@ -279,13 +282,16 @@ class Dispatcher:
                 except ServiceUnavailable as failure:
                     error = failure
             action = action or codec.find_action(request, head)
-            self._refusals.log(error, request, head, request_id, action)
+            is_declined = optional_calls.is_declined(error, head, action, given)
+            log = self._refusals.log_declined if is_declined else self._refusals.log
+            log(error, request, head, request_id, action)
             refused = None if action else self._refuse_other_service(request, head, request_id)
             code, reply = refused or self._error_reply(family, codec, _redact(error, request, head), request_id, action)
         finally:
             if permit is not None:
                 permit.resize(0)
-        self._record(action, code, perf_counter_ns() - started_ns)
+        if not is_declined:
+            self._record(action, code, perf_counter_ns() - started_ns)
         if self.is_logging_requests:
             log_request(request, request_id, action, caller, reply.status)
         return self._with_cors(reply, head) if b"origin" in head else reply

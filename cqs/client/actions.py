@@ -18,7 +18,7 @@ from cqs.client.caller import is_repeatable
 from cqs.client.errors import CallFailed
 from cqs.client.wire import encode_members
 from cqs.limits import BATCH_ENTRIES_MAX, LIST_RESULTS_MAX
-from cqs.queue import name_of_arn
+from cqs.queue import is_fifo_url, name_of_arn
 from cqs.shapes import (
     batches,
     cluster,
@@ -101,7 +101,7 @@ class Actions(BatchCaller):
             "MessageGroupId": message_group_id,
             "MessageDeduplicationId": message_deduplication_id,
         }
-        is_fifo = queue_url.endswith(".fifo")
+        is_fifo = is_fifo_url(queue_url)
         action = _SEND_IN_ORDER if is_fifo else _SEND
         return await self._gather(action, queue_url, encode_members(members), may_repeat=is_fifo)
 

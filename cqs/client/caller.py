@@ -21,7 +21,7 @@ from collections.abc import Awaitable, Callable, Collection, Mapping
 from typing import Any, TypeVar
 
 from cqs.action_table import ACTIONS
-from cqs.client import sns
+from cqs.client import optional, sns
 from cqs.client.attempts import History, find_attempts, resume
 from cqs.client.errors import CallFailed
 from cqs.client.failover import Failover
@@ -36,6 +36,7 @@ from cqs.client.wire import (
     check_ready,
     decode_result,
 )
+from cqs.queue import is_fifo_url
 from cqs.shapes.cluster import DescribeClusterResult
 from cqs.util.retry import Backoff
 
@@ -50,7 +51,7 @@ T = TypeVar("T")
 def is_repeatable(action: str, members: Mapping[str, object]) -> bool:
     """Returns whether a call in doubt may be made again. An unknown action is never repeated."""
     repeat = ACTIONS[action].repeat if action in ACTIONS else "never"
-    return repeat == "always" or (repeat == "fifo" and str(members.get("QueueUrl")).endswith(".fifo"))
+    return repeat == "always" or (repeat == "fifo" and is_fifo_url(str(members.get("QueueUrl"))))
 
 
 class Caller(ABC):
@@ -96,7 +97,9 @@ class Caller(ABC):
 
         async def attempt(settings: Settings) -> dict[str, Any]:
             response = await self._exchange(
-                settings, sns.build_request(settings, body, attempts.build_headers()), TIMEOUT_S
+                settings,
+                sns.build_request(settings, body, attempts.build_headers() + optional.get_headers()),
+                TIMEOUT_S,
             )
             return sns.decode_result(settings, response, action)
 
@@ -110,7 +113,7 @@ class Caller(ABC):
         timeout_s, attempts = TIMEOUT_S + wait_s, find_attempts(action, body)
 
         async def attempt(settings: Settings) -> T:
-            headers = attempts.build_headers()
+            headers = attempts.build_headers() + optional.get_headers()
             if settings.is_zero_hop and action in _ROUTED:
                 return await self._attempt_at_node(
                     settings, action, queue_url, body, result, timeout_s, headers=headers
@@ -183,7 +186,7 @@ class Caller(ABC):
 
     async def _describe(self, route: Settings) -> DescribeClusterResult:
         """Calls DescribeCluster. Leaves no connection open, since it may outlast `close`."""
-        request = build_request(route, "DescribeCluster", b"{}", "Connection: close\r\n")
+        request = build_request(route, "DescribeCluster", b"{}", "Connection: close\r\n" + optional.HEADER)
         return decode_result(route, await self._exchange(route, request, _DESCRIBE_S), DescribeClusterResult)
 
 

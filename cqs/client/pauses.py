@@ -9,6 +9,7 @@ import msgspec
 
 from cqs.client.actions import Actions
 from cqs.client.blocking import Client
+from cqs.client.optional import optional_calls
 from cqs.clock import SystemClock
 from cqs.options.table import PAUSED
 from cqs.queue import UNTIL_RESUMED
@@ -48,6 +49,7 @@ def find_end_ms(pauses: Sequence[QueuePause]) -> int:
 
 async def fetch_pause_end(client: Actions, url: str) -> int:
     """Returns when the queue's pause ends, or 0 if the server tells of none. It does not read the tag, which SQS and a
-    strict server store without obeying it. Raises CallFailed."""
-    answer = await client.call("GetQueueAttributes", **ask_for_pauses(url))
+    strict server store without obeying it. The call is optional. Raises CallFailed."""
+    with optional_calls():
+        answer = await client.call("GetQueueAttributes", **ask_for_pauses(url))
     return find_end_ms(list_told_pauses(answer))

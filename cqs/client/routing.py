@@ -33,6 +33,7 @@ from time import monotonic
 from cqs.client.errors import CallFailed
 from cqs.client.options import Settings
 from cqs.errors import ConfigError
+from cqs.queue import is_fifo_url, name_of_url
 from cqs.shapes.cluster import DescribeClusterResult
 from cqs.sharding.rendezvous import Ring
 from cqs.util.net import parse_address
@@ -82,8 +83,8 @@ class Routes:
         """Returns the usable node that ranks first for this queue and producer, or else the given endpoint."""
         nodes = self._nodes
         if nodes and monotonic() - self._confirmed_s < VIEW_S_MAX:
-            producer = "" if is_send and queue_url.endswith(".fifo") else self._producer
-            for url in _rank(tuple(nodes), queue_url.rpartition("/")[2], producer):
+            producer = "" if is_send and is_fifo_url(queue_url) else self._producer
+            for url in _rank(tuple(nodes), name_of_url(queue_url), producer):
                 if route := nodes[url].route:
                     return route
         return self._given

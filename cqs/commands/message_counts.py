@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from cqs.client import CallFailed, Client
+from cqs.client.optional import optional_calls
 from cqs.util.plural import counted
 
 _ATTRIBUTES = [f"ApproximateNumberOfMessages{state}" for state in ("", "NotVisible", "Delayed")]
@@ -21,7 +22,8 @@ class MessageCounts(NamedTuple):
 def count_messages(client: Client, queue: str) -> MessageCounts | None:
     """Returns the counts of the queue with this name or URL, or None if the server does not tell them."""
     try:
-        answer = client.call("GetQueueAttributes", QueueUrl=client.queue_url(queue), AttributeNames=_ATTRIBUTES)
+        with optional_calls():
+            answer = client.call("GetQueueAttributes", QueueUrl=client.queue_url(queue), AttributeNames=_ATTRIBUTES)
     except CallFailed:
         return None
     return MessageCounts(*(int(answer.get("Attributes", {}).get(name, 0)) for name in _ATTRIBUTES))

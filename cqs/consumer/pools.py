@@ -5,14 +5,17 @@ from __future__ import annotations
 import json
 import logging
 import os
+import re
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
 from cqs.client import CallFailed
 from cqs.client.actions import Actions
+from cqs.client.optional import optional_calls
 from cqs.client.options import find_endpoint, widen_endpoint
 from cqs.errors import ConfigError
 from cqs.limits import QUEUE_NAME, REDRIVE_COUNT_MAX, RETENTION_S_MAX
+from cqs.queue import trim_url
 
 _TAG, _DELIVERY_TAG = "cqs:pool", "cqs:delivery"
 _NEW_TAGS = {_TAG: "true", "cqs:expired": "dead-letter"}
@@ -36,8 +39,8 @@ def locate(pool: str, endpoint: str | None) -> Location:
     """Parses a pool's name or URL, without calling a server. A name is looked for at `endpoint`; a URL names its own
     server, which may be one of several there. Raises ConfigError for anything else."""
     location = Location(endpoint, None, pool)
-    if isinstance(pool, str) and pool.startswith(("http://", "https://")) and urlsplit(pool).path:
-        server, _, name = pool.rpartition("/")
+    if isinstance(pool, str) and pool.startswith(("http://", "https://")) and _has_name(urlsplit(pool).path):
+        server, _, name = trim_url(pool).rpartition("/")
         before, _, account = server.rpartition("/")
         has_account = len(account) == 12 and account.isdigit()
         server = widen_endpoint(before if has_account else server, endpoint or find_endpoint(os.environ))
@@ -45,6 +48,10 @@ def locate(pool: str, endpoint: str | None) -> Location:
     if not isinstance(pool, str) or not QUEUE_NAME.fullmatch(location.name) or location.name.endswith(".fifo"):
         raise ConfigError(f"pool: {pool!r} can't be used; expected the name or URL of a standard queue")
     return location
+
+
+def _has_name(path: str) -> bool:
+    return not re.fullmatch(r"/?|/[0-9]{12}/", path)
 
 
 async def open_pool(client: Actions, location: Location, *, needs_leases: bool = False) -> str:
@@ -59,7 +66,8 @@ async def open_pool(client: Actions, location: Location, *, needs_leases: bool =
         await _create(client, location.name)
         url = await _get_url(client, location)
     try:
-        tags = await client.list_queue_tags(url)
+        with optional_calls():
+            tags = await client.list_queue_tags(url)
     except CallFailed as error:
         if error.status != 403:
             raise

@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from cqs.client import CallFailed, Client
+from cqs.client.optional import optional_calls
 from cqs.client.pauses import find_end_ms, list_tagged_pauses, read_pauses
 from cqs.errors import CqsError
 from cqs.limits import RETENTION_S_MAX, TAGS_MAX
@@ -131,7 +132,7 @@ def _carry_pause(client: Client, target: Target, warn: Notify) -> None:
     """Gives a new queue what is left of its original's untagged pause, and tells of any pause."""
     line, name = target.line, target.line.name
     if not target.is_new:
-        with suppress(CallFailed):
+        with suppress(CallFailed), optional_calls():
             if until_ms := find_end_ms(read_pauses(client, target.url)):
                 warn(describe_pause(name, until_ms, "the imported messages will wait"))
             elif line.untagged_left_ms:

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from msgspec.structs import replace
 
 from cqs.client import CallFailed, Client
+from cqs.client.optional import optional_calls
 from cqs.identity import ACCOUNT_ID
 from cqs.options.tag_names import UNFINISHED
 from cqs.topic import SQS, WEBHOOK_PROTOCOLS, is_masked, mask_password
@@ -117,7 +118,7 @@ def warn_of_refusals(
         with blaming(topic.number):
             subscriptions = list_subscriptions(client, topic.arn)
         for endpoint, _, arn in (one for one in subscriptions if one.arn):
-            with suppress(CallFailed):
+            with suppress(CallFailed), optional_calls():
                 if problem := client.call("PeekKeptCopies", SubscriptionArn=arn, MaxResults=0)["Problem"]:
                     warn(f"topic {topic.line.name} can't deliver: {endpoint} {problem}")
 

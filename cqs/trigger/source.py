@@ -17,6 +17,7 @@ from cqs.consumer.pools import locate
 from cqs.consumer.transport.source import Change, Source
 from cqs.errors import ConfigError
 from cqs.limits import BATCH_ENTRIES_MAX
+from cqs.queue import is_fifo_url, trim_url
 
 
 class QueueSource(Source):
@@ -35,12 +36,13 @@ class QueueSource(Source):
 
     def __init__(self, queue: str, endpoint: str | None, is_retrying: bool) -> None:
         """Raises ConfigError unless `queue` is the name or URL of a queue."""
-        standard = queue.removesuffix(".fifo")
+        suffix = ".fifo" if is_fifo_url(queue) else ""
+        standard = trim_url(queue).removesuffix(suffix) if suffix and "://" in queue else queue.removesuffix(suffix)
         try:
             location = locate(standard, endpoint)
         except ConfigError:
             raise ConfigError(f"{queue!r} can't be used; expected the name or URL of a queue") from None
-        location = location._replace(name=location.name + queue.removeprefix(standard))
+        location = location._replace(name=location.name + suffix)
         super().__init__(location, LEASE_S, Metrics(), is_retrying)
 
     @property

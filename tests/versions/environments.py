@@ -18,12 +18,12 @@ _PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
 def pin_floors():
     """Returns `NAME==FLOOR` for each dependency of the package and of EXTRAS. Fails if one has no floor."""
     optional = [text for extra in EXTRAS for text in _PROJECT["optional-dependencies"][extra]]
-    pins = []
+    pins = {}
     for requirement in map(Requirement, [*_PROJECT["dependencies"], *optional]):
         floors = [bound.version for bound in requirement.specifier if bound.operator == ">="]
-        assert floors, f"{requirement} has no floor"
-        pins.append(f"{requirement.name}=={floors[0]}")
-    return pins
+        pins[requirement.name] = floors  # That of an extra comes last.
+    assert all(pins.values()), f"a dependency has no floor: {pins}"
+    return [f"{name}=={floors[0]}" for name, floors in pins.items()]
 
 
 def find_floor(name):

@@ -1,7 +1,8 @@
 """Logs who was refused: calls with an unknown key or a wrong signature, and those that a role or policy forbids.
 
 Anybody can cause these lines, so their rate and length are bounded. Each known key has its own allowance for each kind
-of error, and all unknown keys share one, so a flood from one client does not hide the others.
+of error, and all unknown keys share one, so a flood from one client does not hide the others. Optional calls that
+are declined have an event and allowances of their own.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ import re
 from urllib.parse import unquote
 
 import structlog
+from cachetools import TTLCache
 
 from cqs import errors
 from cqs.api.auth.access import read_key
@@ -21,6 +23,7 @@ from cqs.util.token_bucket import TokenBuckets
 
 LINES_PER_S, LINES_AT_ONCE = 10, 100
 KEY_LINES_PER_S, KEY_LINES_AT_ONCE = 1, 10
+DECLINED_REPEAT_MS, DECLINED_KEPT_MAX = 3_600_000, 4_096
 REASON_MAX, SEARCHED_BYTES = 500, 4_096
 _EXPLAINED = (errors.AccessDenied, errors.SignatureDoesNotMatch)
 """The errors whose reason is logged, because the first line of their text quotes no credential."""
@@ -48,6 +51,32 @@ class RefusalLog:
         self._of_all = TokenBuckets(LINES_PER_S, LINES_AT_ONCE)
         self._of_key = TokenBuckets(KEY_LINES_PER_S, KEY_LINES_AT_ONCE)
         self._suppressed = 0
+        self._declined: TTLCache[tuple[str, ...], bool] = TTLCache(DECLINED_KEPT_MAX, DECLINED_REPEAT_MS, clock.now_ms)
+        self._declined_of_key = TokenBuckets(KEY_LINES_PER_S, KEY_LINES_AT_ONCE)
+        self._declined_suppressed = 0
+
+    def log_declined(self, error: Exception, request: Request, head: Head, request_id: str, action: str) -> None:
+        """Logs an optional call that `log` would call refused, once an hour for each key, action, resource and
+        address. So a client that calls its probes optional still shows in the log."""
+        if not (isinstance(error, _REFUSALS) or (isinstance(error, errors.QueueDoesNotExist) and error.is_hidden)):
+            return
+        key_id = read_key(request, head, SEARCHED_BYTES).decode("latin-1")
+        user = self._accounts.get_key_owner(key_id) if self._accounts else ""
+        fields = {
+            "key_id": key_id if user else "",
+            "user": user,
+            "action": action,
+            "resource": _find_resource(request),
+            "address": self._proxies.source_ip(request, head) or "",
+        }
+        if (call := tuple(fields.values())) in self._declined:
+            return
+        if self._declined_of_key.take(fields["key_id"], self._clock.now_ms()):
+            self._declined_suppressed += 1
+            return
+        more = {"untold": self._declined_suppressed} if self._declined_suppressed else {}
+        self._declined[call], self._declined_suppressed = True, 0
+        _log.info("optional_call_declined", request_id=request_id, **fields, **more)
 
     def log(self, error: Exception, request: Request, head: Head, request_id: str, action: str) -> None:
         """Logs who was refused, and why. Does nothing unless the error is a refusal."""

@@ -9,6 +9,7 @@ import click
 from cqs.client import Client
 from cqs.commands.server_command import Session, retrying_command
 from cqs.errors import CqsError
+from cqs.queue import name_of_url
 from cqs.util.plural import counted
 
 
@@ -25,7 +26,7 @@ def command(session: Session, queues: Sequence[str], is_deleting: bool) -> None:
         for addresses in _list_damaged(client, url):
             if is_deleting:
                 client.call("ChangeMessages", QueueUrl=url, MessageIds=addresses, Change="delete")
-            found += [{"Queue": url.rpartition("/")[2], "Address": address} for address in addresses]
+            found += [{"Queue": name_of_url(url), "Address": address} for address in addresses]
     session.show(found, ["QUEUE", "DELETED" if is_deleting else "ADDRESS"], [list(one.values()) for one in found])
     if found and not is_deleting:
         raise CqsError(f"{counted(len(found), 'message is', 'messages are')} damaged. --delete removes them for good.")

@@ -6,11 +6,11 @@ import sys
 
 import click
 
-from cqs.commands.messages.tags import read_tags
 from cqs.commands.no_effect import warn_of_no_effect
 from cqs.commands.parameters import Seconds
 from cqs.commands.pause_notice import find_pause_end, warn_if_paused
 from cqs.commands.server_command import Session, server_command
+from cqs.commands.tags import read_tags
 from cqs.limits import RECEIVE_COUNT_MAX, WAIT_S_MAX
 from cqs.options.table import DELIVERY
 from cqs.util.terminal import escape_text

@@ -9,6 +9,7 @@ from typing import Any
 import click
 
 from cqs.client import CallFailed
+from cqs.client.optional import optional_calls
 from cqs.commands.message_counts import MessageCounts, count_messages
 from cqs.commands.no_effect import warn_of_no_effect
 from cqs.commands.pause_notice import warn_if_paused
@@ -104,7 +105,7 @@ def _cancel(session: Session, source: str, *, is_waiting: bool, is_listing: bool
 def _warn_of_pauses(session: Session, url: str, target: str | None) -> None:
     warn_if_paused(session, url, "a redrive moves its messages anyway")
     client = session.client
-    with suppress(CallFailed):
+    with suppress(CallFailed), optional_calls():
         if target is None:
             urls = client.call("ListDeadLetterSourceQueues", QueueUrl=url, MaxResults=SOURCES_MAX).get("queueUrls", [])
         else:

@@ -10,6 +10,7 @@ from cqs.commands.no_effect import warn_of_no_effect
 from cqs.commands.parameters import MESSAGE_BYTES_MAX, STDIN, Seconds, read_stdin, read_words
 from cqs.commands.pause_notice import warn_if_paused
 from cqs.commands.server_command import Session, server_command
+from cqs.queue import is_fifo_url
 
 
 @server_command
@@ -37,7 +38,7 @@ def command(
     client = session.client
     url = client.queue_url(queue)
     to = None if target is None else client.queue_url(target)
-    if delay == 0 and (to or url).endswith(".fifo"):
+    if delay == 0 and is_fifo_url(to or url):
         warn_of_no_effect("on a FIFO queue, which has one delay for all messages", "delay")
     warn_if_paused(session, to or url, "the copies will wait")
     for message_id in read_words(message_ids):

@@ -14,15 +14,16 @@ from msgspec.structs import replace
 
 from cqs import limits
 from cqs.client import CallFailed
+from cqs.client.optional import optional_calls
 from cqs.commands.messages.line_sender import LineSender, to_members
-from cqs.commands.messages.tags import read_tags
 from cqs.commands.no_effect import warn_of_no_effect
 from cqs.commands.parameters import STDIN, STDIN_NAME, Seconds, read_attributes, read_body
 from cqs.commands.pause_notice import warn_if_paused
 from cqs.commands.server_command import Session, server_command
+from cqs.commands.tags import read_tags
 from cqs.errors import NO_DEDUP_ID, InvalidParameterValue, SqsError
 from cqs.pool import DELIVER_AT
-from cqs.queue import Settings
+from cqs.queue import Settings, is_fifo_url
 from cqs.service import message_rules
 from cqs.service.message_lines import Line, LineFormat, parse_attribute
 from cqs.service.message_rules import MessageInput
@@ -127,7 +128,7 @@ class _Target:
     `options` holds what the command line says about each message."""
 
     def __init__(self, session: Session, url: str, options: MessageInput) -> None:
-        self.is_fifo = url.endswith(".fifo")
+        self.is_fifo = is_fifo_url(url)
         self._session, self._url, self._options = session, url, options
         self._warnings: set[str] = set()
 
@@ -168,7 +169,7 @@ class _Target:
     @cached_property
     def _settings(self) -> Settings:
         found: Mapping[str, str] = {}
-        with suppress(CallFailed):
+        with suppress(CallFailed), optional_calls():
             names = ["MaximumMessageSize", *(["ContentBasedDeduplication"] if self.is_fifo else [])]
             found = self._session.client.get_queue_attributes(self._url, names)
         return Settings(

@@ -10,9 +10,11 @@ import click
 import msgspec
 
 from cqs.client import CallFailed, Client
+from cqs.client.optional import optional_calls
 from cqs.commands.pause_notice import warn_if_paused
 from cqs.commands.server_command import Session, server_command, table
 from cqs.jobs.worker_report import QUEUE, read_reports
+from cqs.queue import name_of_url
 from cqs.transfer.pool_calls import PAGE
 
 _NONE = "No worker reports. Start them with `cqs work --report`."
@@ -26,7 +28,7 @@ def command(session: Session, pool: str | None) -> None:
     Only workers started with `cqs work --report` are shown. They report every 5 seconds; one that
     has died is shown for up to 20 seconds.
     """
-    name = None if pool is None else session.client.queue_url(pool).rpartition("/")[2]
+    name = None if pool is None else name_of_url(session.client.queue_url(pool))
     reports = read_reports(_list_bodies(session.client), name)
     workers = [[one.name, ",".join(one.pools), one.running, one.concurrency] for one in reports]
     jobs = [
@@ -39,7 +41,7 @@ def command(session: Session, pool: str | None) -> None:
         text += "\n\n" + table(["worker", "pool", "task", "job", "tenant", "attempt", "age"], jobs)
     session.report(msgspec.to_builtins(reports), text)
     for each in [pool] if pool else sorted({name for one in reports for name in one.pools}):
-        with suppress(CallFailed):  # A worker's pool may be on another server.
+        with suppress(CallFailed), optional_calls():  # A worker's pool may be on another server.
             warn_if_paused(session, session.client.queue_url(each), "its workers get no jobs")
 
 

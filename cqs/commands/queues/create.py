@@ -8,11 +8,13 @@ from collections.abc import Mapping, Sequence
 import click
 
 from cqs.client import CallFailed, Client
+from cqs.client.optional import optional_calls
 from cqs.commands.parameters import ATTRIBUTE_HELP, pairs, read_queue_attributes
 from cqs.commands.queues.policy_warnings import warn_of_policy
-from cqs.commands.queues.tag_warnings import find_tags, warn_of_tags
+from cqs.commands.queues.tag_warnings import warn_of_tags
 from cqs.commands.server_command import Session, server_command
 from cqs.limits import QUEUE_NAME, REDRIVE_COUNT_DEFAULT, REDRIVE_COUNT_MAX, REDRIVE_COUNT_MIN
+from cqs.queue import is_fifo_url, name_of_url
 
 
 @server_command
@@ -38,7 +40,8 @@ def command(
 ) -> None:
     """Create a queue and print its URL.
 
-    Succeeds if it exists already with the same attributes, and then adds the tags to it.
+    Succeeds if it exists already with the same attributes, and then adds the tags that it lacks. A tag that has
+    another value keeps it.
     """
     client = session.client
     if is_fifo:
@@ -64,20 +67,27 @@ def command(
 
 
 def _add_missing_tags(session: Session, url: str, tags: Mapping[str, str]) -> None:
-    """Gives the queue the tags that it lacks, since CreateQueue leaves those of an existing queue alone. A refusal is
-    only a warning."""
-    stored = find_tags(session.client, url)
-    missing = {key: value for key, value in tags.items() if (stored or {}).get(key) != value}
+    """Gives the queue the tags that it lacks, since CreateQueue leaves those of an existing queue alone. It replaces no
+    value, and so adds nothing if it may not read them. A refusal is only a warning."""
+    stored, advice = None, f"`cqs set {name_of_url(url)} --tag`"
     try:
-        if missing:
+        with optional_calls():
+            stored = session.client.list_queue_tags(url)
+        if missing := {key: value for key, value in tags.items() if key not in stored}:
             session.client.call("TagQueue", QueueUrl=url, Tags=missing)
     except CallFailed as error:
         if error.is_transient:
             raise
-        fact = "if the queue existed already, it" if stored is None else "the queue exists already, and"
-        session.warn(f"{fact} keeps its tags: {error}")
-    else:
-        warn_of_tags(session, url, tags, None if stored is None else stored | missing)
+        if stored is not None:
+            session.warn(f"the queue exists already, and keeps its tags: {error}")
+            return
+        session.warn(f"if the queue existed already, it keeps its tags, which you may not read; {advice} sets them")
+        warn_of_tags(session, url, tags, None)
+        return
+    kept = [key for key, value in tags.items() if stored.get(key, value) != value]
+    for key in kept:
+        session.warn(f"the queue exists already, and keeps {key}={stored[key]}; {advice} changes it to {tags[key]}")
+    warn_of_tags(session, url, [key for key in tags if key not in kept], {**stored, **missing})
 
 
 def add_fifo_suffix(name: str) -> str:
@@ -86,7 +96,7 @@ def add_fifo_suffix(name: str) -> str:
 
 def _of_type(name: str) -> dict[str, str]:
     """Returns the attribute that the name implies."""
-    return {"FifoQueue": "true"} if name.endswith(".fifo") else {}
+    return {"FifoQueue": "true"} if is_fifo_url(name) else {}
 
 
 def find_or_create(client: Client, queue: str) -> str:

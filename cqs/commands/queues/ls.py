@@ -12,7 +12,7 @@ from cqs.commands.pause_notice import find_pause_end
 from cqs.commands.queues.tag_warnings import lacks_extensions
 from cqs.commands.server_command import Session, server_command
 from cqs.options.pause_end import write_pause_end
-from cqs.queue import UNTIL_RESUMED
+from cqs.queue import UNTIL_RESUMED, name_of_url
 
 COUNTS = ("ApproximateNumberOfMessages", "ApproximateNumberOfMessagesNotVisible", "ApproximateNumberOfMessagesDelayed")
 
@@ -26,7 +26,7 @@ def command(session: Session, prefix: str, is_long: bool, with_messages: bool) -
     urls = session.client.list_queues(QueueNamePrefix=prefix or None, ContainingMessagesOnly=with_messages or None)
     if with_messages and urls and lacks_extensions(session.client, urls[0]):
         warn_of_no_effect("on a strict server", "with_messages")
-    names = [url.rpartition("/")[2] for url in urls]
+    names = [name_of_url(url) for url in urls]
     if not is_long:
         if session.is_json or urls:
             session.report(urls, "\n".join(names))

@@ -34,6 +34,11 @@ def command(session: Session, queue: str, seconds: int | None, is_untagged: bool
         session.warn(f"{queue} has no room for the tag cqs:paused, so it is paused as with --no-tag")
     if is_untagged and not answer.get("Untagged"):
         session.warn("this older server ignores --no-tag: the pause ends if the tag cqs:paused is removed")
+    elif not answer.get("Untagged"):
+        session.warn(
+            "if Terraform manages this queue, its next apply removes the tag cqs:paused, and so ends the pause; "
+            "--no-tag avoids that"
+        )
     end = write_pause_end(answer["PausedUntil"]) if answer.get("PausedUntil") else f"you run `cqs resume {queue}`"
     kept_s = answer["MessageRetentionPeriod"]
     kept = next(counted(kept_s // size, unit) for unit, size in _UNITS.items() if kept_s % size == 0)

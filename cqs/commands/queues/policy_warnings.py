@@ -7,6 +7,7 @@ from contextlib import suppress
 
 from cqs.auth.policy.lint import check_resource_policy
 from cqs.client import CallFailed
+from cqs.client.optional import optional_calls
 from cqs.commands.server_command import Session
 
 
@@ -14,5 +15,5 @@ def warn_of_policy(session: Session, url: str, attributes: Mapping[str, str]) ->
     """Prints the warnings about the Policy among these attributes. Says nothing to a caller who may not read the
     queue's ARN."""
     if policy := attributes.get("Policy"):
-        with suppress(CallFailed):
+        with suppress(CallFailed), optional_calls():
             session.warn(*check_resource_policy(policy, session.client.queue_arn(url)))

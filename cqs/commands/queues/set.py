@@ -8,9 +8,11 @@ import click
 
 from cqs.commands.parameters import ATTRIBUTE_HELP, pairs, read_queue_attributes
 from cqs.commands.queues.policy_warnings import warn_of_policy
-from cqs.commands.queues.tag_warnings import find_tags, warn_of_tags
+from cqs.commands.queues.tag_warnings import warn_of_tags
 from cqs.commands.server_command import Session, server_command
+from cqs.commands.tags import read_tags
 from cqs.options.tag_names import describe_unused_tags
+from cqs.queue import name_of_url
 
 
 @server_command
@@ -36,7 +38,7 @@ def command(session: Session, queue: str, attribute: Sequence[str], tag: Sequenc
 
 
 def _change_tags(session: Session, url: str, tags: Mapping[str, str], untag: Sequence[str]) -> None:
-    before = find_tags(session.client, url)
+    before = read_tags(session.client, url)
     if untag:
         session.client.call("UntagQueue", QueueUrl=url, TagKeys=list(untag))
     if tags:
@@ -58,5 +60,5 @@ def _show(session: Session, url: str) -> None:
     tags = session.client.call("ListQueueTags", QueueUrl=url).get("Tags", {})
     rows = [*found.items(), *((f"tag {name}", value) for name, value in tags.items())]
     session.show({"Attributes": found, "Tags": tags}, ["name", "value"], rows)
-    session.warn(*describe_unused_tags(url.rpartition("/")[2], tags))
+    session.warn(*describe_unused_tags(name_of_url(url), tags))
     warn_of_policy(session, url, found)

@@ -5,17 +5,11 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 
 from cqs.client import CallFailed, Client
+from cqs.client.optional import optional_calls
 from cqs.commands.server_command import Session
 from cqs.options.table import TAGS
 from cqs.options.tag_names import describe_unknown_tags, describe_unused_tags
-
-
-def find_tags(client: Client, url: str) -> dict[str, str] | None:
-    """Returns a queue's tags, or None if they can't be read: a caller may have only the right to change them."""
-    try:
-        return dict(client.call("ListQueueTags", QueueUrl=url).get("Tags", {}))
-    except CallFailed:
-        return None
+from cqs.queue import name_of_url
 
 
 def warn_of_tags(session: Session, url: str, changed: Collection[str], tags: Mapping[str, str] | None) -> None:
@@ -24,7 +18,7 @@ def warn_of_tags(session: Session, url: str, changed: Collection[str], tags: Map
     if tags is None:
         session.warn(*describe_unknown_tags(changed))
         return
-    name, given = url.rpartition("/")[2], {key: tags[key] for key in changed if key in tags}
+    name, given = name_of_url(url), {key: tags[key] for key in changed if key in tags}
     if not TAGS.keys() & changed:
         session.warn(*describe_unknown_tags(given))
     elif lacks_extensions(session.client, url):  # Tags from before the server was strict may still hold.
@@ -36,7 +30,8 @@ def warn_of_tags(session: Session, url: str, changed: Collection[str], tags: Map
 def lacks_extensions(client: Client, url: str) -> bool:
     """Returns whether the server of this queue is known to offer only AWS's actions."""
     try:
-        client.call("GetNodeStatistics", QueueUrl=url)
+        with optional_calls():
+            client.call("GetNodeStatistics", QueueUrl=url)
     except CallFailed as error:
         return error.is_unknown_action
     return False

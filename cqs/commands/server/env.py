@@ -11,6 +11,7 @@ from contextlib import closing, suppress
 import click
 
 from cqs.client import CallFailed
+from cqs.client.optional import optional_calls
 from cqs.commands.endpoint import client_of
 from cqs.commands.no_effect import warn_of_no_effect
 from cqs.commands.options import SettingsCommand, load_settings, with_settings
@@ -113,7 +114,7 @@ def _examine(endpoint: str, environ: Mapping[str, str], is_open: bool) -> tuple[
 
 
 def _try(endpoint: str, environ: Mapping[str, str]) -> CallFailed | None:
-    with closing(client_of(endpoint, environ)) as client:
+    with closing(client_of(endpoint, environ)) as client, optional_calls():
         try:
             client.call("ListQueues", MaxResults=1)
         except CallFailed as error:

@@ -13,6 +13,7 @@ from typing import Any
 import click
 
 from cqs.client import CallFailed, Client
+from cqs.client.optional import optional_calls
 from cqs.commands.messages.peek import BODY_SHOWN, PAGE_MAX
 from cqs.commands.no_effect import warn_of_no_effect
 from cqs.commands.pause_notice import warn_if_paused
@@ -67,7 +68,7 @@ def redrive(session: Session, topic: str, subscriber: str, is_dead: bool) -> Non
         sent, refused, skipped = sent + page["Sent"], refused + page["Refused"], skipped + page.get("Skipped", 0)
         reason, token = reason or page.get("Reason", ""), page.get("NextToken", "")
     session.report({"Sent": sent, "Refused": refused}, f"{counted(sent, 'copy', 'copies')} sent")
-    with suppress(CallFailed):
+    with suppress(CallFailed), optional_calls():
         endpoint = session.client.call_sns("GetSubscriptionAttributes", SubscriptionArn=arn)["Attributes"]["Endpoint"]
         if name_of_arn(endpoint):
             warn_if_paused(session, session.client.queue_url(endpoint), "the copies will wait")
@@ -89,7 +90,8 @@ def purge(session: Session, topic: str, subscriber: str, is_sure: bool) -> None:
     if not is_sure:
         with suppress(CqsError):
             arn = find_subscription(session.client, topic, subscriber)
-            size = f" ({session.client.call('PeekKeptCopies', SubscriptionArn=arn, MaxResults=0)['Kept']:,} now)"
+            with optional_calls():
+                size = f" ({session.client.call('PeekKeptCopies', SubscriptionArn=arn, MaxResults=0)['Kept']:,} now)"
     confirmed(is_sure, f"deleting the copies that are kept for {mask_password(subscriber)}{size}")
     arn = find_subscription(session.client, topic, subscriber)
     session.client.call("PurgeKeptCopies", SubscriptionArn=arn)

@@ -12,6 +12,7 @@ import msgspec
 from cqs.auth.policy.lint import check_resource_policy
 from cqs.auth.topics import REFUSING
 from cqs.client import CallFailed, Client
+from cqs.client.optional import optional_calls
 from cqs.commands.group import AliasedGroup
 from cqs.commands.parameters import pairs, read_attributes, read_body, read_policy, read_queue_attributes
 from cqs.commands.queues.create import add_fifo_suffix, find_or_create
@@ -262,7 +263,7 @@ def _allow_topic(client: Client, queue: str, topic_arn: str) -> None:
 
 def _is_refused(client: Client, subscription_arn: str) -> bool:
     """Returns whether the queue's policy keeps the topic out, as far as the server tells."""
-    with suppress(CallFailed):
+    with suppress(CallFailed), optional_calls():
         problem: str = client.call("PeekKeptCopies", SubscriptionArn=subscription_arn, MaxResults=0)["Problem"]
         return problem == REFUSING
     return False

@@ -34,8 +34,11 @@ def run(line, given=None):
 async def test_create_adds_its_tags_to_an_existing_queue(shell):
     await shell.text("create", "jobs", "-t", "team=a", "-t", "stage=dev")
 
-    assert await read_warnings(shell, "create jobs -t team=b -t cqs:pool=true") == ""
-    assert (await shell.json("set", "jobs"))["Tags"] == {"team": "b", "stage": "dev", "cqs:pool": "true"}
+    assert await read_warnings(shell, "create jobs -t team=a") == ""
+    assert await read_warnings(shell, "create jobs -t team=b -t cqs:pool=true") == (
+        "cqs: the queue exists already, and keeps team=a; `cqs set jobs --tag` changes it to b\n"
+    )
+    assert (await shell.json("set", "jobs"))["Tags"] == {"team": "a", "stage": "dev", "cqs:pool": "true"}
     assert await shell.json("tenants", "jobs") == []
 
 
@@ -45,17 +48,14 @@ async def test_create_warns_of_tags_that_an_existing_queue_refuses(shell):
     assert "exists already, and keeps its tags" in warning and "can't be a pool" in warning
 
 
-async def test_tags_are_set_by_a_caller_who_may_not_read_them(shell, monkeypatch):
-    call = Client.call
-
-    def refuse_reading(client, action, **members):
-        if action == "ListQueueTags":
-            raise CallFailed("denied", "AccessDenied", 403)
-        return call(client, action, **members)
+async def test_a_caller_who_may_not_read_tags_replaces_them_only_with_set(shell, monkeypatch):
+    def refuse_reading(client, url):
+        raise CallFailed("denied", "AccessDenied", 403)
 
     with monkeypatch.context() as patch:
-        patch.setattr(Client, "call", refuse_reading)
-        assert await read_warnings(shell, "create orders -t a=1") == ""
+        patch.setattr(Client, "list_queue_tags", refuse_reading)
+        assert await read_warnings(shell, "set orders -t a=1") == ""
+        assert "if the queue existed already, it keeps its tags" in await read_warnings(shell, "create orders -t a=2")
         assert await read_warnings(shell, "set orders -t b=2 --untag c") == ""
 
     assert (await shell.json("set", "orders"))["Tags"] == {"a": "1", "b": "2"}

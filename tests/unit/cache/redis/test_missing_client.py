@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import tomllib
-from importlib import util
+from contextlib import nullcontext
+from importlib import metadata, util
 from importlib.machinery import ModuleSpec
 
 import pytest
@@ -29,10 +30,18 @@ async def test_doctor_says_what_the_server_says(place: str, monkeypatch: pytest.
         await examine(loaded, SystemClock())
 
 
-@pytest.mark.parametrize("version", ["5.0.1", "5.2.1", "6.4.0"])
-def test_an_upgrade_without_extras_installs_redis_py_and_keeps_a_version_that_celery_pins(version: str) -> None:
-    declared = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["dependencies"]
+@pytest.mark.parametrize(
+    ("version", "is_enough"), [("4.6.0", False), ("5.0.0", False), ("5.0.1", True), ("10.0.0b1", True)]
+)
+def test_only_a_server_on_redis_needs_a_recent_redis_py(
+    version: str, is_enough: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+    (always,) = [one for one in map(Requirement, project["dependencies"]) if one.name == "redis"]
+    (extra,) = [one for one in map(Requirement, project["optional-dependencies"]["redis"]) if one.name == "redis"]
+    monkeypatch.setattr(metadata, "version", lambda _: version)
 
-    (needed,) = [one for one in map(Requirement, declared) if one.name == "redis"]
-
-    assert version in needed.specifier
+    assert not always.specifier
+    assert str(extra.specifier) == f">={cqs.cache.redis.REDIS_PY_MIN}"
+    with nullcontext() if is_enough else pytest.raises(CannotStart, match=f"or newer, not {version}: .*pip install"):
+        cqs.cache.redis.check_client()

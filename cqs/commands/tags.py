@@ -5,11 +5,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from cqs.client import CallFailed, Client
+from cqs.client.optional import optional_calls
 
 
 def read_tags(client: Client, url: str) -> Mapping[str, str] | None:
     """Returns the queue's tags, or None if they can't be read, as with a key that may only send or receive."""
     try:
-        return client.list_queue_tags(url)
+        with optional_calls():
+            return client.list_queue_tags(url)
     except CallFailed:
         return None

@@ -1,0 +1,54 @@
+"""A command that succeeds with a key that may do nothing else causes no refusal on the server."""
+
+import pytest
+from click.testing import CliRunner
+
+from cqs.cli import cli
+from cqs.client import Client
+from cqs.client.blocking import finish, get_actions
+from cqs.consumer.pools import locate, open_pool
+from tests.compat.server import KEY, Server
+from tests.unit.api.restricted_shop import allow, write
+
+pytestmark = pytest.mark.slow
+
+NEEDS = {
+    "send jobs one": "sqs:SendMessage",
+    "send jobs --lines -a cqs.priority=1": "sqs:SendMessage",
+    "receive orders --visibility 0": "sqs:ReceiveMessage",
+    "peek jobs": "sqs:ReceiveMessage",
+    "create new -t team=a": "sqs:CreateQueue",
+    "set orders -t team=a --untag stage": "sqs:TagQueue sqs:UntagQueue",
+    "purge orders --yes": "sqs:PurgeQueue",
+    "ls --with-messages": "sqs:ListQueues",
+    "env": "sqs:SendMessage",
+}
+
+
+def test_commands_and_producers_cause_no_refusal(tmp_path, monkeypatch):
+    users = tmp_path / "users.toml"
+    users.write_text(
+        f'[[user]]\nname = "alice"\nrole = "administrator"\nkeys = [{{id = "{KEY[0]}", secret = "{KEY[1]}"}}]\n'
+    )
+    users.chmod(0o600)
+    with Server(tmp_path / "server", {"auth": "signed", "users_file": users}) as server:
+        server.call("CreateQueue", QueueName="jobs", tags={"cqs:pool": "true"})
+        server.call("CreateQueue", QueueName="orders")
+        server.call("AddRestrictedUser", UserName="narrow", Policy=write(allow("sqs:GetQueueUrl")))
+        key = server.call("AddKey", UserName="narrow")
+        monkeypatch.setenv("AWS_ENDPOINT_URL_SQS", server.endpoint)
+        monkeypatch.setenv("AWS_ACCESS_KEY_ID", key["KeyId"])
+        monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", key["Secret"])
+        monkeypatch.setenv("CQS_PORT", str(server.port))
+
+        for line, actions in NEEDS.items():
+            server.call("SetUserPolicy", UserName="narrow", Policy=write(allow(["sqs:GetQueueUrl", *actions.split()])))
+            result = CliRunner().invoke(cli, line.split(), "two\n")
+            assert result.exit_code == 0, (line, result.output)
+        with Client() as client:
+            finish(open_pool(get_actions(client), locate("jobs", None)))
+        assert CliRunner().invoke(cli, ["purge", "orders", "--yes"]).exit_code == 1
+
+        actions = server.call("GetNodeStatistics")["Actions"]
+    assert [name for name, one in actions.items() if one.get("Failures")] == ["PurgeQueue"]
+    assert server.log.read_text().count("access_refused") == 1
