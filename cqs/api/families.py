@@ -14,7 +14,7 @@ from cqs.api.protocol.elasticmq import StatisticsCodec, is_for_statistics
 from cqs.api.protocol.json import JsonCodec
 from cqs.api.protocol.localstack import JsonPeekCodec, QueryPeekCodec, is_for_peek
 from cqs.api.protocol.query import QueryCodec
-from cqs.api.protocol.sns import SnsCodec, is_for_sns
+from cqs.api.protocol.sns import SnsCodec, find_word, is_for_sns
 from cqs.api.protocol.sts import StsCodec, is_for_sts
 from cqs.api.request import Head, Request
 from cqs.errors import SqsError
@@ -26,7 +26,11 @@ _JSON = {
     for is_query_mode in (False, True)
 }
 _QUERY, _QUERY_AS_JSON = QueryCodec(is_json=False), QueryCodec(is_json=True)
-_STATISTICS, _SNS, _STS = StatisticsCodec(), SnsCodec(), StsCodec()
+_STATISTICS = StatisticsCodec()
+_SNS = {is_json: SnsCodec(is_json=is_json) for is_json in (False, True)}
+_STS = {is_json: StsCodec(is_json=is_json) for is_json in (False, True)}
+_SDK_HEADERS = (b"amz-sdk-invocation-id", b"aws-sdk-invocation-id")
+_SDK_AGENTS = (b"aws-sdk-", b"aws-cli/", b"Boto3/", b"Botocore/")
 
 
 class Family(msgspec.Struct, frozen=True, kw_only=True):
@@ -75,6 +79,14 @@ def _accepts_json(head: Head) -> bool:
     return head.get(b"accept", b"").startswith(b"application/json")
 
 
+def _wants_json(request: Request, head: Head) -> bool:
+    """Returns whether a caller of SNS or STS asks for JSON: by its Accept header, or by a parameter, as boto 2 does.
+    AWS's SDKs read only XML, whatever header an HTTP library or a proxy adds to their requests."""
+    if not _accepts_json(head):
+        return find_word(request, b"ContentType=") == "JSON"
+    return not (any(name in head for name in _SDK_HEADERS) or head.get(b"user-agent", b"").startswith(_SDK_AGENTS))
+
+
 def _to_common_error(error: SqsError) -> tuple[WireError, str]:
     return to_wire_error(error), error.text
 
@@ -89,7 +101,7 @@ SQS = Family(
 )
 SNS = Family(
     signing_name="sns",
-    find_codec=lambda request, head, is_strict: _SNS if is_for_sns(request) else None,
+    find_codec=lambda request, head, is_strict: _SNS[_wants_json(request, head)] if is_for_sns(request) else None,
     to_error=to_sns_error,
     is_role_checked_first=False,
     messaging_system="aws.sns",
@@ -97,7 +109,7 @@ SNS = Family(
 )
 STS = Family(
     signing_name="sts",
-    find_codec=lambda request, head, is_strict: _STS if is_for_sts(request) else None,
+    find_codec=lambda request, head, is_strict: _STS[_wants_json(request, head)] if is_for_sts(request) else None,
     to_error=_to_common_error,
     is_role_checked_first=True,
     messaging_system="",

@@ -6,7 +6,11 @@ import json
 from typing import Any
 from urllib.parse import urlencode
 
-from tests.protocol.world import STANDARD, ApiHarness, form_request, make_world
+import pytest
+
+from tests.protocol.sns_calls import QUEUE, TOPIC
+from tests.unit.api.sns_wire import build_form
+from tests.protocol.world import headers_of, STANDARD, ApiHarness, form_request, make_world
 
 ACCEPTS = (b"Accept", b"application/json, text/plain, */*")
 
@@ -89,3 +93,74 @@ async def test_batch_tells_what_failed_and_what_did_not() -> None:
     assert ([entry["Id"] for entry in good["Successful"]], good["Failed"]) == (["a"], None)
     assert bad["SendMessageBatchResult"]["Successful"] is None
     assert bad["SendMessageBatchResult"]["Failed"][0]["SenderFault"] is True
+
+
+async def call_sns_for_json(world: ApiHarness, action: str, **given: Any) -> Any:
+    """Returns the result, or None if the response has none."""
+    reply = await world.dispatcher.dispatch(form_request(urlencode(build_form(action, **given)).encode(), ACCEPTS))
+    response = json.loads(reply.body)[f"{action}Response"]
+    assert headers_of(reply)["content-type"] == "application/json"
+    assert response["ResponseMetadata"]["RequestId"]
+    return response.get(f"{action}Result")
+
+
+async def test_sns_has_plain_lists_and_maps() -> None:
+    world = await make_world()
+    assert await call_sns_for_json(world, "ListTopics") == {"Topics": [], "NextToken": None}
+    tags = [{"Key": "a", "Value": ""}]
+
+    assert await call_sns_for_json(world, "CreateTopic", Name="events", Tags=tags) == {"TopicArn": TOPIC}
+    arn = await call_sns_for_json(world, "Subscribe", TopicArn=TOPIC, Protocol="sqs", Endpoint=QUEUE)
+    batch = await call_sns_for_json(
+        world, "PublishBatch", TopicArn=TOPIC, PublishBatchRequestEntries=[{"Id": "a", "Message": "x"}]
+    )
+
+    assert batch["Successful"][0].pop("MessageId")
+    assert batch == {"Successful": [{"Id": "a", "SequenceNumber": None}], "Failed": []}
+    assert await call_sns_for_json(world, "ListTagsForResource", ResourceArn=TOPIC) == {"Tags": tags}
+    assert (await call_sns_for_json(world, "ListSubscriptions"))["Subscriptions"] == [
+        arn | {"Owner": "000000000000", "Protocol": "sqs", "Endpoint": QUEUE, "TopicArn": TOPIC}
+    ]
+    attributes = (await call_sns_for_json(world, "GetTopicAttributes", TopicArn=TOPIC))["Attributes"]
+    assert (attributes["DisplayName"], attributes["SubscriptionsConfirmed"]) == ("", "1")
+    assert await call_sns_for_json(world, "UntagResource", ResourceArn=TOPIC, TagKeys=["a"]) == {}
+    assert await call_sns_for_json(world, "DeleteTopic", TopicArn=TOPIC) is None
+
+
+async def test_an_error_of_sns_keeps_its_code_and_status() -> None:
+    world = await make_world()
+    form = urlencode(build_form("GetTopicAttributes", TopicArn=TOPIC)).encode()
+
+    reply = await world.dispatcher.dispatch(form_request(form, ACCEPTS))
+
+    assert reply.status == 404
+    assert json.loads(reply.body) == {
+        "Error": {"Code": "NotFound", "Message": "Topic does not exist", "Type": "Sender"},
+        "RequestId": headers_of(reply)["x-amzn-requestid"],
+    }
+
+
+@pytest.mark.parametrize("action", ["ListTopics", "GetCallerIdentity"])
+@pytest.mark.parametrize(
+    ("more", "headers", "start"),
+    [
+        ("", [ACCEPTS], '{"%sResponse"'),
+        ("&ContentType=JSON", [(b"User-Agent", b"Boto/2.49.0")], '{"%sResponse"'),
+        ("", [(b"Accept", b"text/xml, application/json")], '<?xml version="1.0"?><%sResponse'),
+        ("", [ACCEPTS, (b"amz-sdk-invocation-id", b"1")], '<?xml version="1.0"?><%sResponse'),
+        ("", [ACCEPTS, (b"User-Agent", b"aws-sdk-nodejs/2.1692.0")], '<?xml version="1.0"?><%sResponse'),
+    ],
+)
+async def test_json_is_for_who_asks_but_not_for_an_sdk(action: str, more: str, headers: Any, start: str) -> None:
+    world = await make_world()
+
+    reply = await world.dispatcher.dispatch(form_request(f"Action={action}{more}".encode(), *headers))
+
+    assert reply.body.decode().startswith(start % action)
+
+
+async def test_the_json_protocol_takes_a_number_in_quotes() -> None:
+    world = await make_world()
+
+    assert (await world.json("SendMessage", QueueUrl=STANDARD, MessageBody="x", DelaySeconds="60")).status == 200
+    assert json.loads((await world.json("ReceiveMessage", QueueUrl=STANDARD)).body) == {}

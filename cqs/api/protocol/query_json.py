@@ -5,7 +5,8 @@
                                                "MessageAttributes": null, …}]},        omitted if there is no output
         "ResponseMetadata": {"RequestId": "…"}}}
 
-Missing or empty members are null; maps are lists of pairs; two lists have lower-case names.
+Missing members are null. In SQS, so are empty ones; its maps are lists of pairs, and two lists have lower-case names.
+SNS and STS write maps as objects, and an empty list as such.
 """
 
 from __future__ import annotations
@@ -34,12 +35,21 @@ def encode_error(entry: WireError, text: str, request_id: str) -> bytes:
     return msgspec.json.encode({"Error": error, "RequestId": request_id})
 
 
+def encode_sns_error(entry: WireError, text: str, request_id: str) -> bytes:
+    """Returns the body for a failed call of SNS or STS, which has no `Detail`."""
+    error = {"Code": entry.query_code, "Message": text, "Type": entry.fault}
+    return msgspec.json.encode({"Error": error, "RequestId": request_id})
+
+
 def _members(shape: Shape) -> dict[str, object]:
     members = {}
     for field in msgspec.structs.fields(shape):
         name = field.encode_name
-        value = _plain(getattr(shape, field.name), shape.QUERY_NAMES.get(name, name))
-        members[_LOWER.get(name, name)] = None if value in ("", []) else value
+        value = getattr(shape, field.name)
+        if shape.IS_FLATTENED or not isinstance(value, Mapping):
+            value = _plain(value, shape.QUERY_NAMES.get(name, name))
+        is_missing = value in ("", []) if shape.IS_FLATTENED else value == "" and not field.required
+        members[_LOWER.get(name, name)] = None if is_missing else value
     return members
 
 

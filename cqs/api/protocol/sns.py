@@ -11,7 +11,7 @@ from cqs.api.context import Context
 from cqs.api.errors import InvalidAction, NoSuchVersion, ValidationError, WireError
 from cqs.api.operations import BY_NAME, SNS_BY_NAME, Operation
 from cqs.api.peer_names import translate_sns_input
-from cqs.api.protocol import form, xml
+from cqs.api.protocol import form, query_json, xml
 from cqs.api.protocol.codec import Undelivered
 from cqs.api.protocol.query import build_headers, read_parameters
 from cqs.api.request import Head, Reply, Request
@@ -60,9 +60,16 @@ _OPERATIONS = {name: replace(one, act=partial(_translate_and_act, one)) for name
 
 
 class SnsCodec:
-    """Reads SNS's forms and writes its XML, with SNS's texts for missing members."""
+    """Reads SNS's forms, with SNS's texts for missing members, and writes replies in XML or, with `is_json`, in JSON."""
 
     namespace = xml.SNS_NAMESPACE
+
+    def __init__(self, *, is_json: bool = False) -> None:
+        self._content_type = query_json.CONTENT_TYPE if is_json else xml.CONTENT_TYPE
+        self._encode = query_json.encode if is_json else partial(xml.encode, namespace=self.namespace)
+        self._encode_error = (
+            query_json.encode_sns_error if is_json else partial(xml.encode_error, namespace=self.namespace)
+        )
 
     async def read(self, request: Request, head: Head) -> tuple[Operation, Shape]:
         parameters = await read_parameters(request, head)
@@ -89,9 +96,9 @@ class SnsCodec:
     def write_result(
         self, operation: Operation, output: Shape | None, request_id: str, undelivered: Undelivered
     ) -> Reply:
-        body = xml.encode(operation.name, output, request_id, self.namespace)
-        return Reply(200, build_headers(request_id, xml.CONTENT_TYPE), body, undelivered)
+        body = self._encode(operation.name, output, request_id)
+        return Reply(200, build_headers(request_id, self._content_type), body, undelivered)
 
     def write_error(self, entry: WireError, text: str, request_id: str) -> Reply:
-        body = xml.encode_error(entry, text, request_id, self.namespace)
-        return Reply(entry.status, build_headers(request_id, xml.CONTENT_TYPE), body)
+        body = self._encode_error(entry, text, request_id)
+        return Reply(entry.status, build_headers(request_id, self._content_type), body)
