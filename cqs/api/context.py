@@ -16,6 +16,7 @@ from cqs.api.auth.access import Access
 from cqs.api.auth.authenticator import Proxies
 from cqs.api.invocations import read_invocation
 from cqs.api.producers import name_producer
+from cqs.api.queue_hints import explain_name, explain_url
 from cqs.api.request import Client, Head, Request
 from cqs.api.urls import BaseUrls
 from cqs.changes.log import Actor, Via
@@ -41,7 +42,11 @@ def get_queue(engine: Engine, access: Access, caller: Caller, action: str, url: 
     name = urls.parse_queue_url(url)
     queue = None if name is None else engine.registry.get(name)
     if queue is not None:
-        access.authorize(caller, action, queue)
+        try:
+            access.authorize(caller, action, queue)
+        except QueueDoesNotExist as error:
+            error.hinted(explain_name(engine.registry, access, caller, action, queue.key))
+            raise
     return queue
 
 
@@ -68,7 +73,11 @@ class Context(msgspec.Struct, gc=False):
         """Returns the queue of a QueueUrl, after checking the caller's access to it. Raises QueueDoesNotExist, what
         access control raises, and StoreUnavailable when the queue is unknown here and the store does not answer."""
         queue = get_queue(self.engine, self.access, self.caller, self.action, url)
-        return await self.queue_named(self.resolve_name(url)) if queue is None else queue
+        try:
+            return await self.queue_named(self.resolve_name(url)) if queue is None else queue
+        except QueueDoesNotExist as error:
+            error.hinted(explain_url(url) or error.hint)
+            raise
 
     def resolve_name(self, url: str) -> QueueName:
         """Returns the account and name in a QueueUrl, whatever its host. The account is the caller's if the URL has
@@ -88,14 +97,21 @@ class Context(msgspec.Struct, gc=False):
         uses a missing queue creates it, unless the request says `X-CQS-Auto-Create: false`, as those of the `cqs`
         commands do."""
         try:
-            queue = await self.engine.coherence.registry_sync.find(name)
+            queue = await self._find_or_create(name)
+            self.access.authorize(self.caller, self.action, queue)
+        except QueueDoesNotExist as error:
+            error.hinted(explain_name(self.engine.registry, self.access, self.caller, self.action, name))
+            raise
+        return queue
+
+    async def _find_or_create(self, name: QueueName) -> Queue:
+        try:
+            return await self.engine.coherence.registry_sync.find(name)
         except QueueDoesNotExist:
             is_wanted = ACTIONS[self.action].creates_queue and self.head.get(b"x-cqs-auto-create") != b"false"
             if not (is_wanted and self.engine.tuning.is_auto_create_on):
                 raise
-            queue = await self._create(name)
-        self.access.authorize(self.caller, self.action, queue)
-        return queue
+            return await self._create(name)
 
     async def _create(self, name: QueueName) -> Queue:
         """Creates a missing queue for `auto_create`. Raises QueueDoesNotExist if the caller may not create it, or

@@ -190,7 +190,7 @@ class Dispatcher:
         self._exclusion = engine.cluster.membership.exclusion
         self._record: Callable[[str, str, int], None] = engine.metrics.calls.record
         self._failures = FailureLog(engine.clock)
-        self._refusals = RefusalLog(engine.clock, engine.accounts, self._proxies)
+        self._refusals = RefusalLog(engine.clock, engine.accounts, self._proxies, base_urls.public_url)
         self._view = None if is_strict else engine.cluster.view
         self._is_strict = is_strict
 

@@ -13,7 +13,10 @@ import re
 from functools import lru_cache
 from urllib.parse import unquote
 
+import structlog
+
 from cqs import limits
+from cqs.api.proxy_hints import explain_base_url
 from cqs.api.request import Head
 from cqs.queue import Queue, QueueName
 
@@ -30,6 +33,7 @@ _HOST = re.compile(r"[A-Za-z0-9._-]{1,253}(?::[0-9]{1,5})?|\[[0-9A-Fa-f:.]{2,45}
 _PORT = re.compile(r"[0-9]{1,5}")
 _USUAL_PORTS = {"http": "80", "https": "443"}
 _FALLBACK_HOST = "localhost"
+_log = structlog.get_logger("cqs.api")
 
 
 def parse_queue_url(url: str) -> QueueName | None:
@@ -88,9 +92,10 @@ class BaseUrls:
         self.public_url = public_url.rstrip("/")
         self._is_forwarded_trusted = is_forwarded_trusted
         self._scheme = scheme
+        self._logged_hints: set[str] = set()
 
     def of(self, head: Head) -> str:
-        """Returns the start of queue URLs for a request with these headers."""
+        """Returns the start of queue URLs for a request with these headers. Logs each kind of doubt about it once."""
         if self.public_url:
             return self.public_url
         host = _valid_host(head.get(b"host", b""))
@@ -102,6 +107,9 @@ class BaseUrls:
             port = _first(head.get(b"x-forwarded-port", b""))
             if _PORT.fullmatch(port) and port != _USUAL_PORTS[scheme] and not re.search(r":[0-9]+\Z", host):
                 host = f"{host}:{port}"
+        if (hint := explain_base_url(head, host)) and hint not in self._logged_hints:
+            self._logged_hints.add(hint)
+            _log.warning("queue_urls_doubtful", host=host, hint=hint)
         return f"{scheme}://{host or _FALLBACK_HOST}"
 
 

@@ -9,8 +9,8 @@ from urllib.parse import urlencode
 import pytest
 
 from tests.protocol.sns_calls import QUEUE, TOPIC
+from tests.protocol.world import STANDARD, ApiHarness, form_request, headers_of, make_world
 from tests.unit.api.sns_wire import build_form
-from tests.protocol.world import headers_of, STANDARD, ApiHarness, form_request, make_world
 
 ACCEPTS = (b"Accept", b"application/json, text/plain, */*")
 

@@ -16,7 +16,9 @@ from cachetools import TTLCache
 from cqs import errors
 from cqs.api.auth.access import read_key
 from cqs.api.auth.authenticator import Proxies
+from cqs.api.proxy_hints import explain_mismatch
 from cqs.api.request import Head, Request
+from cqs.api.urls import parse_path
 from cqs.auth.accounts import Accounts
 from cqs.clock import Clock
 from cqs.util.token_bucket import TokenBuckets
@@ -34,6 +36,9 @@ _REFUSALS = (
     errors.MissingAuthenticationToken,
     errors.RequestExpired,
 )
+_MISMATCH = errors.SignatureDoesNotMatch().text
+_HOST = re.compile(r"[A-Za-z0-9._:\[\]-]{1,260}")
+_PATH = re.compile(r"[A-Za-z0-9_./-]{1,400}")
 _USUAL_KEY_ID = re.compile(r"[A-Z0-9_]{0,24}")
 _MEMBER = rb"(?:Queue(?:Url|Name)|(?:Topic|Target|Source|Resource|Subscription)Arn)"
 _NAMED = re.compile(rb'"%b"\s*:\s*"([^"]+)"|[?&]%b=([^&]+)' % (_MEMBER, _MEMBER))
@@ -44,10 +49,11 @@ _log = structlog.get_logger("cqs.api")
 class RefusalLog:
     """Logs the calls that failed authentication or authorization, at a limited rate. Belongs to one event loop."""
 
-    def __init__(self, clock: Clock, accounts: Accounts | None, proxies: Proxies) -> None:
+    def __init__(self, clock: Clock, accounts: Accounts | None, proxies: Proxies, public_url: str = "") -> None:
         self._clock = clock
         self._accounts = accounts
         self._proxies = proxies
+        self._public_url = public_url
         self._of_all = TokenBuckets(LINES_PER_S, LINES_AT_ONCE)
         self._of_key = TokenBuckets(KEY_LINES_PER_S, KEY_LINES_AT_ONCE)
         self._suppressed = 0
@@ -94,6 +100,8 @@ class RefusalLog:
         self._suppressed = 0
         if isinstance(error, _EXPLAINED):
             more["reason"] = error.text[:REASON_MAX].partition("\n")[0]
+        if error.text.startswith(_MISMATCH):
+            more |= self._describe_mismatch(request, head)
         if not (user or _USUAL_KEY_ID.fullmatch(key_id)):  # A client may have swapped its id and its secret.
             key_id = f"{key_id[:4]}..."
         _log.warning(
@@ -107,6 +115,16 @@ class RefusalLog:
             address=self._proxies.source_ip(request, head) or "",
             **more,
         )
+
+    def _describe_mismatch(self, request: Request, head: Head) -> dict[str, str]:
+        """Returns the host and path for which the signature was checked, if they are well-formed, and a hint."""
+        host = (self._proxies.host(request, head) or head.get(b"host", b"")).decode("latin-1")
+        path = parse_path(request.target)
+        return {
+            "host": host if _HOST.fullmatch(host) else "",
+            "path": path if _PATH.fullmatch(path) else "",
+            "hint": explain_mismatch(head, host, path, self._public_url),
+        }
 
 
 def _find_resource(request: Request) -> str:

@@ -33,6 +33,8 @@ ACCEPTS_MAX = 64
 _FAILURE_PAUSE_S = 0.1
 """The pause after a failed accept, for example when file descriptors run out."""
 SETTLE_S_MAX = 1.0
+_PLAIN_HTTP = "HTTP_REQUEST"
+"""OpenSSL's reason for a handshake that begins like a request of plain HTTP."""
 _log = logging.getLogger("cqs.http")
 
 
@@ -148,6 +150,8 @@ class TlsAcceptor(Acceptor):
                 await transport.shake_hands()
         except OSError as error:
             _log.debug("no TLS with %s: %s", address, error)
+            if _PLAIN_HTTP in str(error):
+                self._connections.scheme_log.log(address, is_port_secure=True)
         finally:
             self._handshakes[address] -= 1
             if not self._handshakes[address]:

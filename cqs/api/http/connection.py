@@ -28,6 +28,7 @@ from cqs.api.http.exchange import Exchange
 from cqs.api.http.framing import ChunkedBody, HeadReader, SizedBody, frame_body
 from cqs.api.http.limits import HttpLimits
 from cqs.api.http.memory_budget import UNCOUNTED_BYTES, MemoryBudget
+from cqs.api.http.scheme_log import TLS_START
 from cqs.api.request import Request
 from cqs.util.fair_semaphore import Permit
 
@@ -208,6 +209,8 @@ class Connection(asyncio.Protocol):
                 self._received = self._received.lstrip(LINE_ENDS)
             if not self._received:
                 return
+            if self._received.startswith(TLS_START) and not (self.is_secure or self._has_served):
+                self._connections.scheme_log.log(self.address, is_port_secure=False)
             self._head = HeadReader(self._limits.header_bytes_max)
             if self._has_served:
                 self._due_s = self._loop.time() + self._limits.header_s_max

@@ -24,6 +24,7 @@ from collections.abc import Callable, Iterator
 from typing import Protocol
 
 from cqs.api.http.limits import HttpLimits
+from cqs.api.http.scheme_log import SchemeLog
 from cqs.util.loops import Loop
 
 READ_MIN = 65_536
@@ -129,6 +130,7 @@ class Connections:
         self._by_address: Counter[str] = Counter()
         self.count_others: Callable[[], int] = int
         """How many connections to other servers are open."""
+        self.scheme_log = SchemeLog()
         self.unread = UnreadResponses(limits.responses_bytes_max, limits.unread_s_max, is_memory_needed)
 
     def __len__(self) -> int:

@@ -33,6 +33,7 @@ from cqs.api.http.head_parser import HEAD_END, HeadParser, SimpleHead
 from cqs.api.http.limits import HttpLimits
 from cqs.api.http.memory_budget import UNCOUNTED_BYTES, MemoryBudget, Reservation
 from cqs.api.http.responses import Outbox, ReplyWriter, announce_close
+from cqs.api.http.scheme_log import TLS_START
 from cqs.api.pipeline import Pipeline
 from cqs.api.request import SLICE_BYTES, Reply, Request
 from cqs.identity import Caller
@@ -310,7 +311,7 @@ class FastConnection(asyncio.Protocol):
         self._chunks = [raw]
         head = self._head = parsed or self._parser.parse(raw)
         if head is None:
-            if HEAD_END in raw or len(raw) > self._fast_path.limits.header_bytes_max:
+            if HEAD_END in raw or raw.startswith(TLS_START) or len(raw) > self._fast_path.limits.header_bytes_max:
                 self._hand_over()
         elif head.is_continue_expected and len(raw) < head.body_end and self._transport is not None:
             self._transport.write(_CONTINUE)

@@ -60,7 +60,7 @@ _OPERATIONS = {name: replace(one, act=partial(_translate_and_act, one)) for name
 
 
 class SnsCodec:
-    """Reads SNS's forms, with SNS's texts for missing members, and writes replies in XML or, with `is_json`, in JSON."""
+    """Reads SNS's forms, with SNS's texts for missing members, and writes XML or, with `is_json`, JSON."""
 
     namespace = xml.SNS_NAMESPACE
 
