@@ -22,6 +22,7 @@ from operator import xor
 import msgspec
 
 from cqs import ids
+from cqs.util.nesting import describe_error
 
 MINUTE_MS = 60_000
 MESSAGES_MAX = 2_000
@@ -93,8 +94,8 @@ def decode_census(text: str) -> Census:
     """Reads the text of `cqs.events.Line.census`. Raises ValueError."""
     try:
         return msgspec.json.decode(text, type=Census)
-    except msgspec.DecodeError as error:
-        raise ValueError(f"A census can't be read: {error}") from None
+    except (msgspec.DecodeError, RecursionError) as error:
+        raise ValueError(f"A census can't be read: {describe_error(error)}") from None
 
 
 def _hash(data: bytes) -> str:

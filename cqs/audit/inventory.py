@@ -15,6 +15,8 @@ from hashlib import blake2b
 
 import msgspec
 
+from cqs.util.nesting import describe_error
+
 QUEUES_MAX = 2_000
 """The most queues that one record lists."""
 _UIDS_END = 1 << 63
@@ -77,8 +79,8 @@ def decode_inventory(text: str) -> Inventory:
     """Reads the text of `cqs.events.Line.inventory`. Raises ValueError."""
     try:
         inventory = msgspec.json.decode(text, type=Inventory)
-    except msgspec.DecodeError as error:
-        raise ValueError(f"An inventory can't be read: {error}") from None
+    except (msgspec.DecodeError, RecursionError) as error:
+        raise ValueError(f"An inventory can't be read: {describe_error(error)}") from None
     unpack_queues(inventory.packed)
     return inventory
 

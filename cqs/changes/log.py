@@ -296,7 +296,7 @@ def _decode(lines: Iterable[bytes | str]) -> Iterator[ChangeRecord]:
     for raw in lines:
         try:
             yield msgspec.json.decode(raw, type=ChangeRecord)
-        except (msgspec.DecodeError, UnicodeDecodeError):
+        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
             continue
 
 

@@ -8,6 +8,7 @@ from contextlib import suppress
 import msgspec
 
 from cqs.message import Attribute
+from cqs.util.nesting import is_deeper
 
 DEPTH_MAX = 32
 """The deepest nesting of objects and arrays, in a body and in a policy."""
@@ -22,13 +23,9 @@ def decode(text: str | bytes) -> object:
         value: object = msgspec.json.decode(text)
     except (msgspec.DecodeError, RecursionError) as error:
         raise ValueError("failed to parse JSON.") from error
-    level = [value]
-    for _ in range(DEPTH_MAX + 1):
-        containers = [one.values() if isinstance(one, dict) else one for one in level if isinstance(one, dict | list)]
-        if not containers:
-            return value
-        level = [one for container in containers for one in container]
-    raise ValueError(f"nested deeper than {DEPTH_MAX} levels")
+    if is_deeper(value, DEPTH_MAX):
+        raise ValueError(f"nested deeper than {DEPTH_MAX} levels")
+    return value
 
 
 def read_body(body: str) -> Document:

@@ -36,6 +36,6 @@ def adopt(folder: Path, keep: Callable[[Orphans], None]) -> None:
     for path in (folder / _FOLDER).glob("*.json"):
         with suppress(FileNotFoundError), path.open("rb") as file:
             if lock(file.fileno()) and os.fstat(file.fileno()).st_nlink:
-                with suppress(ValueError):
+                with suppress(ValueError, RecursionError):
                     keep(msgspec.json.decode(file.read(), type=Orphans))
                 path.unlink()

@@ -13,6 +13,7 @@ import msgspec
 from cqs.errors import CannotStart
 from cqs.events import COLUMNS, VERSION, Head, Line
 from cqs.journal.files import JournalFile
+from cqs.util.nesting import describe_error
 
 _PIECE_BYTES = 8_192
 """How many bytes are decompressed at a time. It is small, since damage loses a whole piece. The default is 128 KiB from
@@ -75,8 +76,8 @@ def decode_events(text: bytes) -> list[Line]:
     a line of another version."""
     try:
         block = _decode(text)
-    except UnicodeDecodeError as error:
-        raise msgspec.DecodeError(str(error)) from error
+    except (UnicodeDecodeError, RecursionError) as error:
+        raise msgspec.DecodeError(describe_error(error)) from error
     shared = {name: value for name, default in _SHARED.items() if (value := getattr(block, name)) != default}
     if shared["v"] != VERSION:
         raise msgspec.ValidationError(f"a line of version {shared['v']}, but version {VERSION} is expected")

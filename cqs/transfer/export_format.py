@@ -34,6 +34,7 @@ from cqs.shapes.pause import QueuePause
 from cqs.topic import SQS
 from cqs.transfer.pool_calls import OwnLimits
 from cqs.util.json_syntax import find_mistake_in_line
+from cqs.util.nesting import describe_error
 from cqs.util.plural import counted
 
 VERSION, VERSION_WITH_TOPICS, VERSION_WITH_PROTOCOLS, VERSION_WITH_COPIES, VERSION_WITH_PAUSES = 1, 2, 3, 4, 5
@@ -190,7 +191,7 @@ def decode_lines(texts: Iterable[str], on_change: Callable[[], None] | None = No
             line: Line = _decode(text)
         except (ValueError, RecursionError) as error:
             what = "not the start of an export" if previous is None else "damaged or cut off"
-            raise BadLine(number, f"{what} ({find_mistake_in_line(text) or error})") from error
+            raise BadLine(number, f"{what} ({find_mistake_in_line(text) or describe_error(error)})") from error
         if fault := _find_fault(previous, line):
             raise BadLine(number, fault)
         if not isinstance(line, Header):

@@ -6,6 +6,7 @@ import re
 import tomllib
 from typing import Any
 
+from cqs.util.nesting import TOO_DEEP, is_deeper
 from cqs.util.text import normalize_line_ends
 
 _LINE = re.compile(r"\(at line (\d+),")
@@ -17,9 +18,9 @@ def parse_toml(text: str) -> dict[str, Any]:
     a usual one. The error repeats no value, which may be a secret."""
     text = normalize_line_ends(text)
     try:
-        return tomllib.loads(text)
+        table = tomllib.loads(text)
     except RecursionError as error:
-        raise ValueError("it is nested too deeply") from error
+        raise ValueError(TOO_DEEP) from error
     except tomllib.TOMLDecodeError as error:
         place = _LINE.search(str(error))
         line = text.split("\n")[int(place[1]) - 1 if place else -1]
@@ -29,3 +30,6 @@ def parse_toml(text: str) -> dict[str, Any]:
         if unquoted and str(error).startswith(("Invalid value", "Expected newline")):
             raise ValueError(f'{error}; put the value of {unquoted[1]} in quotes ("...")') from error
         raise
+    if is_deeper(table):  # Dotted keys nest without the parser's recursion.
+        raise ValueError(TOO_DEEP)
+    return table

@@ -69,7 +69,7 @@ def _is_written(path: str) -> bool:
 
 def _writer_of(path: str) -> tuple[str, str]:
     """Returns the node and the incarnation that the file's first line names, or empty texts without one."""
-    with suppress(FileNotFoundError, ValueError, LookupError, TypeError), open_file(path) as file:
+    with suppress(FileNotFoundError, ValueError, LookupError, TypeError, RecursionError), open_file(path) as file:
         line = json.loads(file.readline())
         return str(line["node"]), str(line["incarnation"])
     return "", ""
@@ -81,7 +81,7 @@ def _last_logged_ms(path: str) -> int:
     with suppress(FileNotFoundError), open_file(path) as file:
         file.seek(max(0, file.seek(0, os.SEEK_END) - _TAIL_BYTES))
         for text in reversed(file.read().split(b"\n")[:-1]):
-            with suppress(ValueError, LookupError, TypeError):
+            with suppress(ValueError, LookupError, TypeError, RecursionError):
                 line = json.loads(text)
                 if line["event"] not in RECORDER_EVENTS:
                     return int(line["at_ms"][-1])

@@ -101,6 +101,6 @@ def _read_lines(archive: Archive, key: str, word: bytes = b"") -> Iterator[dict[
     except (gzip.BadGzipFile, EOFError, zlib.error):
         return
     for text in io.BytesIO(content):
-        with suppress(ValueError):
+        with suppress(ValueError, RecursionError):
             if word in text and isinstance(line := json.loads(text), dict):
                 yield line

@@ -16,6 +16,7 @@ from cqs import limits
 from cqs.auth.policy.conditions import Condition, Glob, condition
 from cqs.auth.policy.model import Policy, Principal, Statement
 from cqs.errors import InvalidAttributeValue, OverLimit
+from cqs.util.nesting import TOO_DEEP
 from cqs.util.plural import counted
 
 VERSIONS = ("2012-10-17", "2008-10-17")
@@ -65,7 +66,7 @@ def decode(text: str) -> tuple[object, list[Json]]:
     try:
         value: object = json.loads(text, object_pairs_hook=_without_repeats, parse_constant=_refuse_constant)
     except RecursionError as error:
-        raise ValueError("it is nested too deeply") from error
+        raise ValueError(TOO_DEEP) from error
     policy = _object(value, "the policy", _POLICY_MEMBERS)
     version = policy.get("Version", VERSIONS[-1])
     if version not in VERSIONS:

@@ -24,6 +24,7 @@ from cqs.config.file import read_config_text
 from cqs.config.values import with_home
 from cqs.errors import ConfigError
 from cqs.queue import name_of_arn
+from cqs.util.nesting import describe_error
 
 T = TypeVar("T")
 _TIMEOUT_DEFAULT = 3
@@ -115,7 +116,7 @@ def read_mappings(path: str | Path, stack: Stack) -> list[EventSourceMapping]:
         mappings = [one for one in template.resources.values() if one.type == sam.MAPPING]
         return [one for one in template.gather(partial(_read_if_of_queue, one, folder) for one in mappings) if one]
     except (ValueError, RecursionError) as error:
-        raise ConfigError(f"template {path}: {error}") from error
+        raise ConfigError(f"template {path}: {describe_error(error)}") from error
 
 
 def _read_if_of_queue(mapping: Resource, folder: Path) -> EventSourceMapping | None:

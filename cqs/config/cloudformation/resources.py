@@ -25,6 +25,7 @@ from cqs.limits import QUEUE_NAME, REDRIVE_COUNT_DEFAULT, TOPIC_NAME
 from cqs.options.table import ATTRIBUTES, FIFO_SWITCHES
 from cqs.options.tag_names import PREFIX
 from cqs.topic import WEBHOOK_PROTOCOLS
+from cqs.util.nesting import TOO_DEEP
 
 Table = dict[str, Any]
 _ATTRIBUTES = {
@@ -57,7 +58,7 @@ def translate(text: str, stack: Stack, *, is_enforced: bool) -> tuple[Table, lis
         sam.expand(template)
         return _Translation(template, is_enforced).run()
     except RecursionError as error:
-        raise ValueError("it is nested too deeply") from error
+        raise ValueError(TOO_DEEP) from error
 
 
 class _Translation:

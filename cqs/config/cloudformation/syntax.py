@@ -10,6 +10,7 @@ from typing import Any
 import yaml
 
 from cqs.config.cloudformation.budget import STEP, Budget
+from cqs.util.nesting import describe_error
 
 _TAG = "tag:yaml.org,2002:"
 
@@ -98,7 +99,7 @@ def parse(text: str, budget: Budget) -> tuple[object, list[Repeated]]:
 
 def describe_mistake(error: Exception) -> str:
     """Returns an error of the YAML parser, on one line."""
-    return " ".join(re.sub(r'in "<unicode string>",|:\n.*\n *\^', "", str(error)).split())
+    return " ".join(re.sub(r'in "<unicode string>",|:\n.*\n *\^', "", describe_error(error)).split())
 
 
 def _to_object(pairs: list[tuple[str, Any]], place: str, repeated: list[Repeated]) -> dict[str, Any]:
