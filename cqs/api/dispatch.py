@@ -50,6 +50,7 @@ from cqs.errors import (
     MissingAuthenticationToken,
     NotServing,
     Overloaded,
+    QueueDoesNotExist,
     RequestThrottled,
     ServiceUnavailable,
     SqsError,
@@ -286,7 +287,7 @@ class Dispatcher:
             log = self._refusals.log_declined if is_declined else self._refusals.log
             log(error, request, head, request_id, action)
             refused = None if action else self._refuse_other_service(request, head, request_id)
-            code, reply = refused or self._error_reply(family, codec, _redact(error, request, head), request_id, action)
+            code, reply = refused or self._error_reply(family, codec, error, request, head, request_id, action)
         finally:
             if permit is not None:
                 permit.resize(0)
@@ -328,7 +329,7 @@ class Dispatcher:
         action = codec.find_action(request, head)
         self._refusals.log(error, request, head, request_id, action)
         refused = None if action else self._refuse_other_service(request, head, request_id)
-        code, reply = refused or self._error_reply(family, codec, _redact(error, request, head), request_id, action)
+        code, reply = refused or self._error_reply(family, codec, error, request, head, request_id, action)
         self._record(action, code, took_ns)
         if self.is_logging_requests:
             log_request(request, request_id, action, caller, reply.status)
@@ -349,9 +350,10 @@ class Dispatcher:
             drop_contents(deliveries)
 
     def _error_reply(
-        self, family: Family, codec: Codec, error: Exception, request_id: str, action: str
+        self, family: Family, codec: Codec, error: Exception, request: Request, head: Head, request_id: str, action: str
     ) -> tuple[str, Reply]:
         """Returns the error's code, and the reply to the client."""
+        error = _redact(error, request, head)
         if isinstance(error, StoreBehind) and _is_all_or_nothing(action):
             error = Overloaded()
         if isinstance(error, SqsError):
@@ -362,7 +364,8 @@ class Dispatcher:
         if isinstance(error, SqsError) and error.hint:
             hint = error.hint.encode(errors="replace")[:HINT_BYTES_MAX]
             reply.headers.append((b"X-CQS-Hint", quote(hint, _UNQUOTED).encode()))
-            self._failures.log_hint(error, request_id, action)
+            if not _is_look_up(error, head):
+                self._failures.log_hint(error, request_id, action)
         if isinstance(error, NotServing):
             reply.headers.append(STANDBY)
         elif entry is UNAVAILABLE:
@@ -387,6 +390,11 @@ class Dispatcher:
 def _is_all_or_nothing(action: str) -> bool:
     """Returns whether a call of this action has had no effect if it ends with StoreUnavailable."""
     return action in ACTIONS and ACTIONS[action].effect in ("read", "atomic")
+
+
+def _is_look_up(error: SqsError, head: Head) -> bool:
+    """Returns whether a `cqs` command has missed a queue. It may have expected that, or else shows the hint itself."""
+    return isinstance(error, QueueDoesNotExist) and head.get(b"x-cqs-auto-create") == b"false"
 
 
 def _redact(error: Exception, request: Request, head: Head) -> Exception:
