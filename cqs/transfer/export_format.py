@@ -189,6 +189,8 @@ def decode_lines(texts: Iterable[str], on_change: Callable[[], None] | None = No
             continue
         try:
             line: Line = _decode(text)
+            if on_change and not isinstance(line, End):
+                checksum.update(normalize(text))
         except (ValueError, RecursionError) as error:
             what = "not the start of an export" if previous is None else "damaged or cut off"
             raise BadLine(number, f"{what} ({find_mistake_in_line(text) or describe_error(error)})") from error
@@ -196,8 +198,6 @@ def decode_lines(texts: Iterable[str], on_change: Callable[[], None] | None = No
             raise BadLine(number, fault)
         if not isinstance(line, Header):
             yield number, line
-        if on_change and not isinstance(line, End):
-            checksum.update(normalize(text))
         previous = line
     if previous is None:
         raise BadLine(1, "it is empty")
