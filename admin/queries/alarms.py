@@ -159,8 +159,12 @@ def _stalls_and_losses(context: RequestContext, is_wanted: Callable[[QueueName],
 
 
 def _failing_messages(context: RequestContext, is_wanted: Callable[[QueueName], bool]) -> Iterator[Alarm]:
-    """Yields an alarm for each queue in which this node has found damaged messages, or dead-lettered many."""
+    """Yields an alarm for each queue in which this node has found damaged messages, or dead-lettered many, or
+    whose messages keep failing."""
     engine = context.console.engine
+    for uid in engine.metrics.redeliveries.failing:
+        if (queue := engine.registry.of_uid(uid)) and is_wanted(queue.key) and not queue.is_paused(context.now_ms):
+            yield _build_redelivery_alarm(context, queue)
     for name, count in engine.coherence.damaged.count().items():
         if is_wanted(name) and (queue := engine.registry.get(name)):
             text = f"{queue.name} holds {counted(count, 'damaged message')}, which can't be delivered."
@@ -172,6 +176,28 @@ def _failing_messages(context: RequestContext, is_wanted: Callable[[QueueName], 
                 text = f"{queue.name} has moved {counted(count, 'message')} to its dead-letter queue"
                 text += f" in the last ten minutes{_describe_scope(context)}."
                 yield Alarm(DANGER, -float(count), text, context.links.queue(queue), "Look")
+
+
+def _build_redelivery_alarm(context: RequestContext, queue: Queue) -> Alarm:
+    """Builds the alarm of a queue whose messages keep failing. It is severe if the queue gets nothing done, which only
+    a node that serves all its calls can tell."""
+    engine, now_ms = context.console.engine, context.now_ms
+    failing = engine.metrics.redeliveries.failing[queue.uid]
+    first, ring = failing[0], get_ring(engine, queue)
+    received, deleted = (count_recent(ring, field, now_ms) for field in ("received", "deleted"))
+    since = f"{counted(first.receive_count, 'time')} in {duration(max(0, now_ms - first.first_receive_ms))}"
+    at_least = "at least " if len(failing) > 1 else ""
+    if queue.settings.is_fifo:
+        text = f"{queue.name} has {at_least}{counted(len(failing), 'blocked group')}: the first message of"
+        text += f" “{cut(first.group or '', LABEL_MAX)}” was received {since}."
+    else:
+        count = at_least + counted(len(failing), "message")
+        text = f"{queue.name}: consumers keep failing on {count}. One was received {since}."
+    is_futile = bool(received and not deleted)
+    if is_futile:
+        text += f" In ten minutes{_describe_scope(context)}, it had {counted(received, 'receive')} and no delete."
+    level = DANGER if is_futile and engine.cluster.is_standalone else WARNING
+    return Alarm(level, -1e13 - len(failing), text, context.links.queue(queue), "Look")
 
 
 def _describe_scope(context: RequestContext) -> str:
@@ -313,7 +339,8 @@ def _queue_alarms(context: RequestContext, depth: Depth) -> Iterator[Alarm]:
         yield Alarm(DANGER, -float(age_ms), text, context.links.queue(queue, "messages"), "Look")
     is_waiting = counts.head_ms is not None and context.now_ms - counts.head_ms > UNREAD_MS_MAX
     ring, is_paused = get_ring(context.console.engine, queue), queue.is_paused(context.now_ms)
-    should_drain = not (depth.is_dead_letter or is_paused)
+    is_failing = queue.uid in context.console.engine.metrics.redeliveries.failing  # Its alarm explains the age.
+    should_drain = not (depth.is_dead_letter or is_paused or is_failing)
     if should_drain and is_old(ring, counts, context.now_ms):
         text = f"{queue.name}: its oldest message is {duration(age_ms)} old. {_explain_age(context, queue, counts)}"
         yield Alarm(WARNING, -float(age_ms), text, context.links.queue(queue), "Look")
@@ -336,14 +363,7 @@ def _queue_alarms(context: RequestContext, depth: Depth) -> Iterator[Alarm]:
 def _explain_age(context: RequestContext, queue: Queue, counts: Counts) -> str:
     """Returns a sentence on why a queue's oldest message stays, as far as this node's recent traffic shows it."""
     ring, here = get_ring(context.console.engine, queue), _describe_scope(context)
-    received, again, deleted = (
-        count_recent(ring, field, context.now_ms) for field in ("received", "redelivered", "deleted")
-    )
-    if again and not deleted:
-        effect = "A group waits for as long as its first message fails" if queue.settings.is_fifo else "Consumers fail"
-        again_text = counted(again, "redelivery", "redeliveries")
-        return f"{effect}: in ten minutes{here}, the queue had {again_text} and no delete."
-    if ring is not None and counts.in_flight and not received:
+    if ring is not None and counts.in_flight and not count_recent(ring, "received", context.now_ms):
         held = counted(counts.in_flight, "message is", "messages are")
         return f"A consumer may hang: {held} in flight, and none was received in ten minutes{here}."
     if not _is_read(context, queue):

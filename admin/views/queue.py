@@ -60,6 +60,8 @@ async def show(context: RequestContext) -> web.StreamResponse:
         row=row,
         tab="overview",
         alarms=find_queue_alarms(context, queue),
+        blocked=engine.metrics.redeliveries.failing.get(queue.uid, []) if queue.settings.is_fifo else [],
+        blocked_max=GROUPS_SHOWN_MAX,
         range=chart_range,
         ranges=RANGE_NAMES,
         url=queue_url(context, queue),

@@ -218,6 +218,13 @@ QUEUE_STALLED = _declare(
     "queues).",
     labels=QUEUE_LABELS,
 )
+QUEUE_FAILING = _declare(
+    "cqs_messages_failing",
+    Kind.GAUGE,
+    "Messages, or FIFO groups, that keep failing in this node's sample "
+    "(only queues that have any, also 20 beyond queue_series).",
+    labels=QUEUE_LABELS,
+)
 QUEUE_DAMAGED = _declare(
     "cqs_messages_damaged",
     Kind.GAUGE,

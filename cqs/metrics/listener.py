@@ -9,6 +9,7 @@ from cqs.cache.interface import Received
 from cqs.message import Message
 from cqs.metrics.depths import Depths
 from cqs.metrics.queues import QueueStats, QueueTable
+from cqs.metrics.redeliveries import Redeliveries
 from cqs.metrics.topics import TopicTable
 from cqs.queue import Queue
 from cqs.receipt import Receipt
@@ -24,6 +25,7 @@ class MetricsListener:
         self._queues = queues
         self._depths = Depths() if depths is None else depths
         self._by_uid = queues.by_uid
+        self.redeliveries = Redeliveries()
         self.retries = dict.fromkeys(("SendMessage", "ReceiveMessage", "Publish"), 0)
         """The messages of recognized retries, by action."""
 
@@ -46,9 +48,12 @@ class MetricsListener:
         for one in received:
             if one.receive_count > 1:
                 stats.redelivered += 1
+                self.redeliveries.record(queue, one, one.received_ms, one.hidden_until_ms)
             elif (message := one.message) is not None:
                 arrived_ms = one.sent_ms if message.source_arn is None else ids.ms_of(one.address)
                 stats.waits.record(one.received_ms - (message.visible_ms or arrived_ms))
+        if queue.settings.is_fifo and received:
+            self.redeliveries.sample(queue, received[0])
         if is_from_store:
             stats.from_store += len(received)
 
@@ -73,6 +78,7 @@ class MetricsListener:
     def deleted(self, queue: Queue, addresses: Sequence[int], begun_ms: int = 0) -> None:
         stats = self._by_uid.get(queue.uid) or self._queues.meet(queue)
         stats.deleted += len(addresses)
+        self.redeliveries.streaks.pop(queue.uid, None)
 
     def hidden(self, queue: Queue, receipt: Receipt, until_ms: int) -> None:
         self._of(queue).hidden += 1

@@ -84,6 +84,7 @@ class NodeMetrics:
         self.topics = TopicTable(places)
         self.topics.now_ms = started_ms
         self.listener = MetricsListener(self.queues, self.depths, self.topics)
+        self.redeliveries = self.listener.redeliveries
         self.calls = Calls()
         self.cache = LayerTimes(CACHE_SECONDS)
         self.store = LayerTimes(STORE_SECONDS)

@@ -44,6 +44,7 @@ from cqs.metrics.snapshot import Snapshot
 from cqs.metrics.timeseries import NODE_SUMS, QUEUE_SUMS, SAMPLE_S, Ring
 from cqs.node import kept_counts, largest_tenants, stalls
 from cqs.node.ages import AgeFinder
+from cqs.node.failing import FailureFinder
 from cqs.queue import Queue, QueueName
 from cqs.service.counts import add_counts, complete_age
 from cqs.service.engine import Engine
@@ -54,7 +55,7 @@ from cqs.topic import INTERNAL_ACCOUNTS
 from cqs.util.failures import report_failure
 from cqs.util.loops import Loop, Sleep
 
-PAUSED_SERIES_MAX = 20
+PAUSED_SERIES_MAX = FAILING_SERIES_MAX = 20
 SENDS = tuple(name for name, one in SQS.items() if one.permission == "SendMessage")
 QUEUES_MAX, IDLE_MAX = 10_000, 200
 """Queues counted in one pass; idle ones in one round over the active ones."""
@@ -86,12 +87,13 @@ def compute_totals(engine: Engine) -> Totals:
 
 
 def build_loops(engine: Engine) -> list[Loop]:
-    """Returns the loops that take samples, measure the event loop's lag, look for stalled queues and old messages,
-    count kept copies and rank tenants."""
+    """Returns the loops that take samples, measure the event loop's lag, look for stalled queues and for old or
+    failing messages, count kept copies and rank tenants."""
     return [
         Sampler(engine).build_loop(),
         _build_lag_probe(engine),
         stalls.build_loop(engine),
+        FailureFinder(engine).build_loop(),
         kept_counts.build_loop(engine),
         largest_tenants.build_loop(engine, partial(_reports_depths, engine)),
         AgeFinder(engine, partial(depth_of, engine)).build_loop(),
@@ -333,6 +335,7 @@ async def snapshot(engine: Engine, *, is_public: bool = False) -> Snapshot:
         d.CACHE_MEMORY: {(name,): server.memory_ratio for name, server in router.servers.items()} if router else {},
         d.TROUBLE: {(reason,): 1 for reason in troubles},
         d.QUEUE_STALLED: _measure_stalls(engine),
+        d.QUEUE_FAILING: _count_failing(engine),
         d.QUEUE_DAMAGED: _count_damaged(engine),
     }
     if depths is not None:
@@ -358,6 +361,20 @@ def _measure_stalls(engine: Engine) -> dict[tuple[str, ...], float]:
         (key.account, key.name) if engine.metrics.queues.get(key) else ("", OTHER): found[key]
         for key in sorted(found, key=found.__getitem__)
     }
+
+
+def _count_failing(engine: Engine) -> dict[tuple[str, ...], float]:
+    """Counts each queue's failing messages. Of the queues without series of their own, those that were found first are
+    named, and the rest are `_other`."""
+    counts: dict[tuple[str, ...], float] = {}
+    unplaced = 0
+    for uid, failing in engine.metrics.redeliveries.failing.items():
+        if queue := engine.registry.of_uid(uid):
+            is_placed = engine.metrics.queues.get(queue.key) is not None
+            unplaced += not is_placed
+            labels = (queue.account, queue.name) if is_placed or unplaced <= FAILING_SERIES_MAX else ("", OTHER)
+            counts[labels] = counts.get(labels, 0) + len(failing)
+    return counts
 
 
 def _count_damaged(engine: Engine) -> dict[tuple[str, ...], float]:

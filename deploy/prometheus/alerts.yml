@@ -321,6 +321,27 @@ groups:
           summary: "{{ $labels.queue }} holds {{ $value }} damaged messages"
           description: "They can't be delivered, and in a FIFO queue their groups wait. A disk may be failing."
           runbook: docs/guides/alerts.md#cqsmessagesdamaged
+      # The server has already waited for these two to last.
+      - alert: CqsConsumersFail
+        expr: >-
+          max by (account, queue) (cqs_messages_failing{queue!~".+[.]fifo"}) > 0
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Consumers of {{ $labels.queue }} keep failing"
+          description: "For minutes, at least {{ $value }} messages have been redelivered and not deleted."
+          runbook: docs/guides/alerts.md#cqsconsumersfail
+      - alert: CqsGroupsBlocked
+        expr: >-
+          max by (account, queue) (cqs_messages_failing{queue=~".+[.]fifo"}) > 0
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.queue }} has at least {{ $value }} blocked groups"
+          description: "The first message of each is received again and again, and the others wait behind it."
+          runbook: docs/guides/alerts.md#cqsgroupsblocked
       - alert: CqsPauseForgotten
         expr: >-
           cqs_oldest_message_age_seconds > 0.5 * cqs_retention_seconds and on (account, queue) cqs_queue_paused == 1

@@ -13,6 +13,7 @@ from cqs.admin.queries import alarms, lasting
 from cqs.jobs.worker_report import QUEUE as WORKERS_QUEUE
 from cqs.limits import IN_FLIGHT_MAX
 from cqs.metrics.collector import scraped
+from cqs.node.failing import FailureFinder
 from cqs.node.statistics import Sampler, snapshot
 from cqs.queue import Redrive
 from cqs.service import revisibility
@@ -20,6 +21,7 @@ from cqs.service.delete import delete
 from cqs.service.send import MessageInput, send_batch
 from tests.console.desk import Desk, make_desk
 from tests.protocol.measured import measured_bench
+from tests.support.engine import no_pause, sleeping
 from tests.support.needs import needs
 from tests.unit.deploy.alert_cases import Case, build_test, check_rules
 from tests.unit.deploy.monitoring import PROMETHEUS, SERIES, alerts, metrics_of
@@ -29,6 +31,8 @@ LASTING, RECENT = f"{lasting.LASTING_MINUTES}m", f"{lasting.RECENT_MINUTES}m"
 THRESHOLDS = {
     "CqsQueueStalled": ["(cqs_stalled_seconds) > 0"],
     "CqsMessagesDamaged": ["(cqs_messages_damaged) > 0"],
+    "CqsConsumersFail": ['(cqs_messages_failing{queue!~".+[.]fifo"}) > 0', "for: 0m"],
+    "CqsGroupsBlocked": ['(cqs_messages_failing{queue=~".+[.]fifo"}) > 0', "for: 0m"],
     "CqsPauseForgotten": [f"> {alarms.PAUSED_RETENTION_SHARE_MAX} * cqs_retention_seconds"],
     "CqsOldestMessageNearRetention": [f"> {alarms.RETENTION_SHARE_MAX} * cqs_retention_seconds"],
     "CqsMessagesExpired": [f'{{queue!="{WORKERS_QUEUE}"}} > 0'],
@@ -71,9 +75,9 @@ async def desk() -> AsyncIterator[Desk]:
 
 
 TROUBLES = {
+    "CqsConsumersFail": {"failing": r": consumers keep failing on 1 message\. .*had \d+ receives and no delete"},
+    "CqsGroupsBlocked": {"blocked.fifo": " has 1 blocked group: the first message of “g” was received 85 times"},
     "CqsOldestMessageOld": {
-        "failing": r": its oldest message is [^.]+ old\. Consumers fail: .*the queue had \d+ redeliveries",
-        "blocked.fifo": r": its oldest message is [^.]+ old\. A group waits for as long as its first message fails",
         "hung": r": its oldest message is [^.]+ old\. A consumer may hang: 1 message is in flight",
         "flooded": r": its oldest message is [^.]+ old\. Consumers fail, hang or do not keep up",
     },
@@ -117,6 +121,7 @@ async def test_both_name_the_troubled_queues_and_spare_the_healthy(desk: Desk, t
         ]
         held += [(flooded, one) for one in await bench.receive(flooded, 1, HOUR_MS)]
         await sampler.sample()
+        await sleeping(engine, no_pause, FailureFinder(engine).step())
         text, _ = scraped(engine.metrics, await snapshot(engine), "")
         for name, value in re.findall(r"^(\w+(?<!_bucket)\{.*queue=.*\}) (.+)", text.decode(), re.MULTILINE):
             series[name][minute] = value
@@ -132,11 +137,33 @@ async def test_both_name_the_troubled_queues_and_spare_the_healthy(desk: Desk, t
     inputs = {name: " ".join(values) for name, values in series.items()}
     test = build_test("", Case(inputs, {}))
     firing = [f'{{alertname="{alert}", queue="{queue}"}}' for alert, queues in TROUBLES.items() for queue in queues]
+    early = [labels for labels in firing if re.search("ConsumersFail|GroupsBlocked", labels)]
+    firing += [f'{{alertname="CqsOldestMessageOld", queue="{queue.name}"}}' for queue in (failing, blocked)]
     test["promql_expr_test"] = [
+        {
+            "expr": 'count by (alertname, queue) (ALERTS{alertstate="firing", queue=~"failing|blocked.fifo"})',
+            "eval_time": "15m",
+            "exp_samples": [{"labels": labels, "value": 1} for labels in early],
+        },
         {
             "expr": 'count by (alertname, queue) (ALERTS{alertstate="firing", queue!=""})',
             "eval_time": f"{MINUTES - 1}m",
             "exp_samples": [{"labels": labels, "value": 1} for labels in firing],
-        }
+        },
     ]
     check_rules(tmp_path, [(THRESHOLDS.keys(), test)])
+
+
+async def test_blocked_groups_are_above_the_charts_within_15_minutes(desk: Desk) -> None:
+    bench = desk.bench
+    queue = await bench.create("orders.fifo", visibility_ms=5 * MINUTE_MS)
+    await bench.send(queue, "poison", "waits", group="<b>shop</b>")
+    for _ in range(14):
+        await revisibility.step(bench.engine)
+        await bench.receive(queue)
+        bench.clock.advance_ms(MINUTE_MS)
+        await sleeping(bench.engine, no_pause, FailureFinder(bench.engine).step())
+
+    assert "orders.fifo has 1 blocked group: the first message of “<b>shop</b>”" in (await desk.get("/")).words
+    page = await desk.get(f"/q/{queue.account}/{queue.name}")
+    assert re.search("Blocked groups .* <b>shop</b> in flight 3 .* Charts", page.words), page.words

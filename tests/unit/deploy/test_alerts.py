@@ -27,6 +27,12 @@ def build_slow_calls(metric: str, bound: str) -> dict[str, str]:
 
 PAUSED = 'account="0", queue="paused"'
 ORDERS, DEAD = 'account="1", queue="orders"', 'account="1", queue="dead"'
+FIFO = 'account="1", queue="orders.fifo"'
+FAILING = {
+    f'cqs_messages_failing{{{ORDERS}, instance="a"}}': "_ 3x9 stale",
+    f'cqs_messages_failing{{{ORDERS}, instance="b"}}': "_x5 2x15 stale",
+    f'cqs_messages_failing{{{FIFO}, instance="a"}}': "_x5 1x9 stale",
+}
 COUNTS = {
     'job="grown", queue="a"': "0x9 2x19 3x100",
     'job="first scrape", queue="a"': "_x10 7x120",
@@ -276,6 +282,8 @@ CASES = {
         },
         {0: [], 1: [ORDERS], 60: [ORDERS], 61: []},
     ),
+    "CqsConsumersFail": Case(FAILING, {0: [], 1: [ORDERS], 20: [ORDERS], 21: []}),
+    "CqsGroupsBlocked": Case(FAILING, {4: [], 5: [FIFO], 14: [FIFO], 15: []}),
     "CqsMessagesDamaged": Case(
         {
             f'cqs_messages_damaged{{{ORDERS}, instance="a"}}': "1x60 stale",
