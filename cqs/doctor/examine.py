@@ -20,7 +20,7 @@ from cqs.doctor.host_checks import check_host
 from cqs.doctor.key_checks import check_keys
 from cqs.doctor.public_url_checks import check_public_url
 from cqs.doctor.running_server import check_same_store
-from cqs.doctor.start_checks import check_start
+from cqs.doctor.start_checks import check_port, check_start
 from cqs.errors import ConfigError, StoreUnavailable
 from cqs.identity import Mode
 from cqs.runtime.backends import build_backend
@@ -46,8 +46,8 @@ async def examine(loaded: Loaded[Config], clock: Clock) -> list[Finding]:
             findings.append(error("store", lost.problem, lost.remedy))
         except StoreUnavailable as failure:
             unread = str(failure)
-    findings += await check_start(loaded, stored, clock)
-    is_running = any(one.part == f"port {config.listening.port}" for one in findings)
+    of_port, is_running = check_port(config)
+    findings += of_port + await check_start(loaded, stored, clock)
     may_differ = is_running or loaded.origins["data_dir"] == "default"
     if backend is not None and may_differ and (other := await asyncio.to_thread(check_same_store, loaded, backend)):
         findings.append(other)

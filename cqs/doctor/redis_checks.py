@@ -10,17 +10,21 @@ from dataclasses import replace
 
 from cqs.cache.redis import replies, url
 from cqs.cache.redis.health import (
+    CONTENT_SHARE,
+    ENTRY_SHARE,
     NO_EVICTION,
     ProbeResult,
     Unfit,
     has_append_only_file,
     is_volatile,
+    limit_contents,
     look,
+    read_memory_limit,
     read_memory_max,
+    read_run_id,
 )
 from cqs.cache.redis.probe import FAILS
 from cqs.cache.redis.replies import UNREACHABLE, ConnectionLost, find_causes, in_words
-from cqs.cache.redis.server import CONTENT_SHARE
 from cqs.cache.redis.subscriber import NO_PUB_SUB
 from cqs.cache.redis.url import Address
 from cqs.clock import Clock
@@ -33,8 +37,6 @@ from cqs.runtime.redis_process import PrivateRedis, find_program
 from cqs.sharding.server_list import ServerList, build_configured
 from cqs.util.finding import Finding, check_clock, error, ok, warning
 
-MEMORY_PART = 0.9
-"""Above this share of its memory limit, a server is nearly full."""
 ACL_RULES = "~* &* +@all -@admin"
 """Rules that suffice for CQS's user: keys, channels and commands."""
 _SET_TLS = "set redis_tls_cert and redis_tls_key if it wants a client certificate, and redis_ca to its authority"
@@ -58,7 +60,7 @@ async def check_redis(wanted: Backends, stored: ServerList | None, clock: Clock)
         else:
             findings += _health(part, found, wanted.redis_memory)
             findings += await check_sentinels(part, address)
-            run_id = found.info.get("run_id", "")
+            run_id = read_run_id(found.info)
             if run_id in part_by_run_id:
                 findings.append(
                     error(part, f"it is the same server as {part_by_run_id[run_id]}", "give each server once")
@@ -148,6 +150,8 @@ def _health(part: str, found: ProbeResult, budget_bytes: int) -> list[Finding]:
     name = f"Valkey {info['valkey_version']}" if "valkey_version" in info else f"Redis {version}"
     unknown = "; without CONFIG, whether it saves to disk is not known" if found.save_points is None else ""
     used = f"{_used(info) / 1e6:.0f} MB used{' besides keys that it may evict' if is_volatile(info) else ''}"
+    if (kept := limit_contents(info, budget_bytes)) < budget_bytes:
+        used += f", {kept / 1e6:.0f} MB of redis_memory usable under its maxmemory"
     return wrong or [ok(part, f"{name}, {used}, clock {found.ahead_ms:+.0f} ms{unknown}")]
 
 
@@ -161,17 +165,16 @@ def _persistence(part: str, found: ProbeResult) -> Iterator[Finding]:
 def _memory(part: str, info: Mapping[str, str], budget_bytes: int) -> Iterator[Finding]:
     if "maxmemory_policy" not in info:
         yield warning(part, "it does not tell whether it evicts keys", NO_EVICTION)
-    limit = read_memory_max(info)
-    room = limit or int(info.get("total_system_memory", 0))
-    if room and budget_bytes > room * MEMORY_PART:
+    limit, room = read_memory_max(info), read_memory_limit(info)
+    if room and limit_contents(info, budget_bytes) > room * ENTRY_SHARE:
         yield warning(
             part,
             f"redis_memory is {show_size(budget_bytes)} and it has {room / 1e6:.0f} MB in all",
-            f"lower redis_memory to {room * CONTENT_SHARE / 1e6:.0f}MB, or give it more (maxmemory)",
+            f"lower redis_memory to {room * CONTENT_SHARE / 1e6:.0f}MB, or set maxmemory there",
         )
-    if limit and _used(info) > limit * MEMORY_PART:
+    if limit and _used(info) > limit * ENTRY_SHARE:
         yield warning(part, f"it is nearly full: {_used(info)} of {limit} bytes", "raise maxmemory, or add a server")
 
 
 def _used(info: Mapping[str, str]) -> int:
-    return int(info.get("used_memory", 0))
+    return int(info["used_memory"])

@@ -3,12 +3,12 @@ runs the server's own start in memory, on a copy of the stored queues and users.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from typing import Any
 
 from cqs.changes.notes import collect
 from cqs.clock import Clock
 from cqs.config import Config, Loaded
-from cqs.config.settings import Listening
 from cqs.doctor.running_server import ask_readiness
 from cqs.errors import CannotStart, ConfigError, CqsError
 from cqs.identity import Identities
@@ -23,11 +23,9 @@ from cqs.util.finding import Finding, error, ok, warning
 
 
 async def check_start(loaded: Loaded[Config], stored: Catalogued | None, clock: Clock) -> list[Finding]:
-    """Returns what would keep a server from starting. It also reports a CQS server that has the port already: it may be
-    the one with these settings."""
+    """Returns what would keep a server from starting, apart from its port."""
     config = loaded.config
     found = [
-        *_port(config.listening, is_checked=config.security.auth != "open"),
         _run_check(lambda: check_workers(config)),
         _run_check(lambda: backends.build_backend(config, clock)),
         await _await_check(try_tracing(config)),
@@ -61,24 +59,31 @@ def _probe_archive(url: str) -> Finding | None:
     return ok(part, "; ".join(["can be written", *archive.warnings]))
 
 
-def _port(listening: Listening, *, is_checked: bool) -> list[Finding]:
-    """Checks the port by listening on it for a moment. If a CQS server does already, passes on what its /ready says."""
+def check_port(config: Config) -> tuple[list[Finding], bool]:
+    """Checks the port by listening on it for a moment. Returns the findings, and whether a CQS server has the port; if
+    so, they pass on what its /ready says. A free port is only a warning, since the doctor also runs before a start."""
+    listening = config.listening
+    part = f"port {listening.port}"
     try:
-        for opened in sockets.open_sockets(listening, is_checked=is_checked):
+        for opened in sockets.open_sockets(listening, is_checked=config.security.auth != "open"):
             opened.close()
     except CqsError as refused:
         state = ask_readiness(sockets.local_url(listening)) if isinstance(refused, CannotStart) else None
-        if state is None:
-            return [_to_finding(refused)]
-        part, to_do = f"port {listening.port}", "see the server's log"
-        is_standby = state.get("reason", "").startswith(STANDING_BY)
-        if "reason" in state and not is_standby:
-            return [error(part, f"the CQS server on it is not ready: {state['reason']}", to_do)]
-        troubles = [
-            warning(part, f"the CQS server on it is degraded: {one}", to_do) for one in state.get("troubles", ())
-        ]
-        return troubles or [ok(part, "a CQS server listens on it" + (", and stands by" if is_standby else ""))]
-    return []
+        return ([_to_finding(refused)], False) if state is None else (_assess_readiness(part, state), True)
+    if not listening.port:
+        return [], False
+    problem = f"nothing listens at {sockets.local_url(listening)}, so no server with these settings runs here"
+    to_do = "start it; if it should be running, see its log (with systemd: journalctl -u cqs)"
+    return [warning(part, problem, to_do)], False
+
+
+def _assess_readiness(part: str, state: Mapping[str, Any]) -> list[Finding]:
+    to_do = "see the server's log"
+    is_standby = state.get("reason", "").startswith(STANDING_BY)
+    if "reason" in state and not is_standby:
+        return [error(part, f"the CQS server on it is not ready: {state['reason']}", to_do)]
+    troubles = [warning(part, f"the CQS server on it is degraded: {one}", to_do) for one in state.get("troubles", ())]
+    return troubles or [ok(part, "a CQS server listens on it" + (", and stands by" if is_standby else ""))]
 
 
 def _run_check(check: Callable[[], object]) -> Finding | None:

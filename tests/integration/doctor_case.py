@@ -47,6 +47,7 @@ def doctor(*arguments: str, **env: str) -> Told:
 def pretended_redis(version: str) -> Iterator[str]:
     """Yields the address of a server whose INFO is that of a master of this version. It says OK to all else."""
     info = f"redis_version:{version}\r\nrole:master\r\nrun_id:abc\r\nmaxmemory:0\r\nmaxmemory_policy:noeviction\r\n"
+    info += "used_memory:1\r\n"
 
     class Answers(socketserver.StreamRequestHandler):
         def handle(self) -> None:

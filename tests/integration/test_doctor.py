@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 import shutil
 import signal
 import sqlite3
@@ -18,6 +19,7 @@ from cqs.cli import cli
 from cqs.clock import SystemClock
 from cqs.config.settings import Backends
 from cqs.doctor.redis_checks import ACL_RULES, check_redis
+from cqs.runtime.backends import build_connector
 from cqs.testing.clock import ManualClock
 from deploy.cluster.ports import free_ports
 from deploy.cluster.redis_process import RedisProcess
@@ -49,13 +51,24 @@ def test_all_is_well_on_a_machine_of_this_kind(folder: str) -> None:
 
 def test_people_are_told_in_lines(folder: str) -> None:
     (port,) = free_ports(["127.0.0.1"], 1)
-    result = CliRunner().invoke(cli, ["doctor", "--data-dir", folder, "--redis", f"redis://127.0.0.1:{port}"])
+    flags = ["--data-dir", folder, "--port", "0", "--redis", f"redis://127.0.0.1:{port}"]
+    result = CliRunner().invoke(cli, ["doctor", *flags])
 
     lines = result.output.splitlines()
     assert result.exit_code == 1
     assert lines[-3].startswith(f"error    redis 127.0.0.1:{port}: it can't be reached: ")
     assert lines[-2].startswith("         -> start it")
     assert lines[-1] == "1 error, 0 warnings."
+
+
+def test_a_server_that_is_down_is_a_warning_so_that_a_check_before_a_start_passes(folder: str, tmp_path: Path) -> None:
+    (port,) = free_ports(["127.0.0.1"], 1)
+    (file := tmp_path / "cqs.toml").write_text(f'port = {port}\ndata_dir = "{folder}"\n')
+
+    result = CliRunner().invoke(cli, ["doctor", "--config", str(file)])
+
+    assert f"warning  port {port}: nothing listens at http://127.0.0.1:{port}" in result.output
+    assert (result.exit_code, result.output.splitlines()[-1]) == (0, "0 errors, 1 warning.")
 
 
 def test_a_port_that_another_program_uses(folder: str) -> None:
@@ -198,7 +211,8 @@ def test_a_cluster_that_signs_needs_a_master_key(folder: str) -> None:
         ),
         (["--rename-command", "CONFIG", ""], "", "ok", NAMES),
         (["--rename-command", "CONFIG", "", "--appendonly", "yes"], "", "warning", "it writes an append-only file"),
-        (["--maxmemory", "100mb"], "", "warning", "redis_memory is 512MB and it has 105 MB in all"),
+        (["--maxmemory", "100mb"], "", "ok", NAMES),
+        (["--rename-command", "DBSIZE", ""], "", "error", FAILS),
     ],
 )
 def test_redis_with_one_fault(
@@ -279,3 +293,38 @@ async def test_redis_of_another_time(ahead_s: int, level: str) -> None:
         assert (found.level, found.text.startswith("its clock is")) == (level, True)
         with admin_of(process) as admin:
             assert admin.keys() == []
+
+
+@needs("redis-server")
+async def test_redis_memory_beyond_the_machine_is_a_warning_unless_maxmemory_bounds_it() -> None:
+    with RedisProcess() as process, admin_of(process) as admin:
+        wanted = Backends(redis=(process.url,), redis_memory=admin.info()["total_system_memory"])
+        (unbounded,) = await check_redis(wanted, None, SystemClock())
+        admin.config_set("maxmemory", 100_000_000)
+        (bounded,) = await check_redis(wanted, None, SystemClock())
+
+    assert (unbounded.level, unbounded.text.startswith("redis_memory is")) == ("warning", True)
+    assert (bounded.level, "50 MB of redis_memory usable" in bounded.text) == ("ok", True)
+
+
+@needs("redis-server")
+@pytest.mark.parametrize("policy", ["noeviction", "volatile-lru"])
+async def test_doctor_runs_every_command_of_a_starting_node_and_leaves_the_nodes_keys_alone(policy: str) -> None:
+    with RedisProcess("--maxmemory", "2gb", "--maxmemory-policy", policy) as process, admin_of(process) as admin:
+        wanted = Backends(redis=(process.url,))
+        await check_redis(wanted, None, SystemClock())
+        of_doctor = set(admin.info("commandstats"))
+        assert admin.keys() == []
+
+        connector = build_connector(wanted, None, random.Random())
+        connector.installation = b"one"
+        server = connector.connect(connector.parse(process.url), lambda _: True)
+        await server.start()
+        assert (server.is_reached, server.trouble) == (True, "")
+        await server.close()
+        assert set(admin.info("commandstats")) - of_doctor <= {"cmdstat_keys"}
+
+        before = {key: admin.dump(key) for key in admin.scan_iter()}
+        (found,) = await check_redis(wanted, None, SystemClock())
+        assert found.level == "ok"
+        assert before and {key: admin.dump(key) for key in admin.scan_iter()} == before

@@ -1,5 +1,5 @@
-"""Decides from a Redis server's INFO whether CQS may use it. For `cqs doctor`, `look` also tries the server with a
-probe message (`cqs.cache.redis.probe`). The table says which servers are used:
+"""Decides from a Redis server's INFO whether CQS may use it. For `cqs doctor`, `look` takes the steps of a starting
+node (`cqs.cache.redis.server`), on keys of its own. The table says which servers are used:
 
 a Sentinel, or cluster mode   never: the first holds no data, and the second refuses scripts with keys of two slots
 a replica                     never: what it has not replicated would be lost silently
@@ -18,7 +18,8 @@ from dataclasses import dataclass
 from typing import cast
 
 from cqs.cache.redis.connection import Connection, Send
-from cqs.cache.redis.probe import probe_scripts
+from cqs.cache.redis.incarnation import probe_incarnation
+from cqs.cache.redis.probe import build_failure, probe_scripts
 from cqs.cache.redis.replies import ConnectionLost, Refused, Reply, in_words
 from cqs.cache.redis.scripts import read_text
 from cqs.cache.redis.subscriber import subscribe
@@ -27,7 +28,8 @@ from cqs.clock import Clock
 from cqs.errors import CacheUnavailable
 
 VERSION_MIN = (6, 2)
-RUN_ID_LENGTH = 16
+CONTENT_SHARE, TIGHT_SHARE, ENTRY_SHARE = 0.5, 0.75, 0.9
+"""The shares of `maxmemory` from which a server gets no more contents, fewer entries, and as few as possible."""
 SHORT_SHARE = 0.97
 """The share of `maxmemory` from which a server counts as short of memory."""
 PROBE_S_MAX = 5.0
@@ -58,14 +60,14 @@ def parse_info(info: Reply) -> dict[str, str]:
     return dict(line.split(":", 1) for line in lines if ":" in line)
 
 
-def require_field(fields: dict[str, str], name: str) -> str:
+def require_field(fields: Mapping[str, str], name: str) -> str:
     """Returns the value of a field. Raises CacheUnavailable when the field is missing."""
     if name not in fields:
         raise CacheUnavailable(f"its INFO has no {name}; it is not a Redis server")
     return fields[name]
 
 
-def read_run_id(fields: dict[str, str]) -> str:
+def read_run_id(fields: Mapping[str, str]) -> str:
     """Returns the server's run id, new each time it starts."""
     return require_field(fields, "run_id")
 
@@ -78,7 +80,7 @@ def check_fit(fields: dict[str, str]) -> None:
     if mode == "cluster" or fields.get("cluster_enabled") == "1":
         raise Unfit(f"it runs in cluster mode, so it {_UNUSED}", _NO_CLUSTER)
     if tuple(int(part) for part in version.split(".")[:2] if part.isdigit()) < VERSION_MIN:
-        raise Unfit(f"it is Redis {version}", "use 6.2 or newer, or Valkey")
+        raise Unfit(f"it is Redis {version}", f"use {VERSION_MIN[0]}.{VERSION_MIN[1]} or newer, or Valkey")
     if require_field(fields, "role") != "master":
         raise Unfit(
             "it is a replica, and writes not yet replicated would be lost silently",
@@ -87,6 +89,8 @@ def check_fit(fields: dict[str, str]) -> None:
     if may_evict_any_key(fields):
         policy = _read_policy(fields)
         raise Unfit(f"maxmemory-policy is {policy}, so it may evict messages and {_UNUSED}", NO_EVICTION)
+    for name in ("run_id", "used_memory"):
+        require_field(fields, name)
 
 
 def _read_policy(fields: Mapping[str, str]) -> str:
@@ -127,6 +131,16 @@ async def deduct_evictable(send: Send, fields: dict[str, str]) -> dict[str, str]
 def read_memory_max(fields: Mapping[str, str]) -> int:
     """Returns maxmemory; 0 if there is none, or the provider hides it."""
     return int(fields.get("maxmemory", 0))
+
+
+def limit_contents(fields: Mapping[str, str], budget_bytes: int) -> int:
+    """Returns the used memory above which the server gets no contents, if the setting allows `budget_bytes`."""
+    return min(budget_bytes, int(CONTENT_SHARE * read_memory_max(fields)) or budget_bytes)
+
+
+def read_memory_limit(fields: Mapping[str, str]) -> int:
+    """Returns maxmemory, or else the machine's memory; 0 if neither is known."""
+    return read_memory_max(fields) or int(fields.get("total_system_memory", 0))
 
 
 def read_origin(fields: Mapping[str, str]) -> str:
@@ -204,6 +218,10 @@ async def look(address: Address, rng: random.Random, clock: Clock) -> ProbeResul
         check_fit(info)
         info = await deduct_evictable(link.call, info)
         is_tried = await probe_scripts(link.call, is_volatile(info))
+        try:
+            await probe_incarnation(link.call, rng, is_volatile(info))
+        except Refused as error:
+            raise build_failure(error) from error
         before_ms = clock.now_ms()
         seconds, micros = cast("list[bytes]", await link.call(b"TIME"))
         middle_ms = (before_ms + clock.now_ms()) / 2

@@ -43,11 +43,11 @@ from cachetools import FIFOCache
 from cqs.cache.redis import keys
 from cqs.cache.redis.connection import Send
 from cqs.cache.redis.expiry import name_incarnation
-from cqs.cache.redis.health import RUN_ID_LENGTH
 from cqs.cache.redis.script import Script
 from cqs.cache.redis.scripts import read_text
 from cqs.cache.redis.sharing import CLAIM_INDEX
 
+RUN_ID_LENGTH = 16
 KEPT_MS = 20_000
 STILL_S = 5.0
 """A node whose ticks are further apart was suspended."""
@@ -77,7 +77,9 @@ if origin ~= '' and origin ~= ARGV[5] then
 end
 write_key(KEYS[1], mark, ARGV[3], is_swept)
 write_key(KEYS[2], ARGV[5], ARGV[3], is_swept)
-keep_counters(is_swept)
+if ARGV[11] == '' then
+  keep_counters(is_swept)
+end
 local is_guest = claim_index(KEYS[3], KEYS[4], ARGV[8], ARGV[9] == '1', ARGV[3], is_swept)
 local overdue = redis.call('EXISTS', EXPIRIES) == 1 and redis.call('ZCOUNT', EXPIRIES, '-inf', clock_ms) or 0
 return {mark, is_guest, overdue}
@@ -90,11 +92,28 @@ async def end_incarnation(send: Send) -> None:
     await send(b"SET", keys.ORIGIN, b"ended", b"XX", b"KEEPTTL")
 
 
-class Incarnation:
-    """Tracks the identity of one server's data, which changes whenever that data can no longer be trusted."""
+async def probe_incarnation(send: Send, rng: random.Random, is_swept: bool) -> None:
+    """Looks at the server as a starting node does, on keys that no node reads. Raises CacheUnavailable."""
+    suffix, installation = b":probe:%016x" % rng.getrandbits(64), b"0"
+    incarnation, names = Incarnation(rng, suffix=suffix), _name_keys(installation, suffix)
+    for _ in range(2):  # The second look reads what the first has written.
+        await incarnation.look(send, "probe", "probe", installation, False, is_swept)
+    await send(b"UNLINK", *names)
+    if is_swept:
+        await send(b"ZREM", keys.EXPIRIES, *names)
 
-    def __init__(self, rng: random.Random, now_s: Callable[[], float] = monotonic) -> None:
+
+def _name_keys(installation: bytes, suffix: bytes) -> list[bytes]:
+    return [name + suffix for name in (keys.LIFE, keys.ORIGIN, keys.OWNER, keys.GUEST + installation)]
+
+
+class Incarnation:
+    """Tracks the identity of one server's data, which changes whenever that data can no longer be trusted. With a
+    `suffix` for its keys, it affects no node."""
+
+    def __init__(self, rng: random.Random, now_s: Callable[[], float] = monotonic, suffix: bytes = b"") -> None:
         self._rng = rng
+        self._suffix = suffix
         self._now_s = now_s
         self._ticked_s = now_s()
         self._was_suspended = False
@@ -130,9 +149,9 @@ class Incarnation:
         mark = self._mark if run_id == self._run_id and not is_doubtful else self.new_mark()
         ttl_min = KEPT_MS - SEEN_MS if is_doubtful else 0
         last_origin = self._origin if run_id == self._run_id else ""
-        names = (keys.LIFE, keys.ORIGIN, keys.OWNER, keys.GUEST + installation)
+        names = _name_keys(installation, self._suffix)
         words = (mark, left, KEPT_MS, ttl_min, origin, last_origin, self.new_mark(), installation, int(was_guest))
-        reply = await send(b"EVAL", _LOOK.text, len(names), *names, *words, int(is_swept))
+        reply = await send(b"EVAL", _LOOK.text, len(names), *names, *words, int(is_swept), self._suffix)
         found, is_guest, self.overdue_keys = cast("tuple[bytes, int, int]", reply)
         self._was_suspended &= not is_doubtful
         if self._run_id and run_id != self._run_id:

@@ -43,10 +43,15 @@ async def probe_scripts(send: Send, is_swept: bool = False) -> bool:
     except NoRoom:
         return False
     except Refused as error:
-        raise Unusable(f"{FAILS}: {str(error).partition(': ')[2]}", FAILS) from error
+        raise build_failure(error) from error
     except (LookupError, TypeError, ValueError) as error:
         raise Unusable(f"{FAILS}: its answers are not those of Redis", FAILS) from error
     return True
+
+
+def build_failure(refusal: Refused) -> Unusable:
+    """Returns the error that rules a server out for refusing a script."""
+    return Unusable(f"{FAILS}: {str(refusal).partition(': ')[2]}", FAILS)
 
 
 async def _load_scripts(send: Send) -> None:

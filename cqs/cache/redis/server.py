@@ -37,13 +37,17 @@ from cqs.cache.redis.call_counter import CallCounter, add_counter
 from cqs.cache.redis.connection import Connection, Send
 from cqs.cache.redis.expiry import sweep
 from cqs.cache.redis.health import (
+    ENTRY_SHARE,
+    TIGHT_SHARE,
     check_fit,
     count_keys,
     deduct_evictable,
     is_short,
     is_volatile,
+    limit_contents,
     may_evict_any_key,
     parse_info,
+    read_memory_limit,
     read_memory_max,
     read_origin,
     read_run_id,
@@ -65,7 +69,6 @@ REGAIN_S = 0.5
 LOOK_S = 0.5
 GRACE_TIMEOUTS = 2
 """Calls wait for a silent server for so many more timeouts. They fail before `cqs.cluster.failover` takes it out."""
-CONTENT_SHARE, TIGHT_SHARE, ENTRY_SHARE = 0.5, 0.75, 0.9
 SENDS_SHARE_MIN = 0.04
 ENTRY_BYTES = 500
 """About what a FIFO message takes without its content; a standard one takes less."""
@@ -230,7 +233,7 @@ class RedisServer:
                 version=fields.get("redis_version", ""),
                 used_bytes=self._used_bytes,
                 keys=count_keys(fields, self.address.database),
-                clients=int(require_field(fields, "connected_clients")),
+                clients=int(fields["connected_clients"]) if "connected_clients" in fields else None,
             )
         except CacheUnavailable as error:
             return self._report(in_words(error, self.address))
@@ -303,11 +306,11 @@ class RedisServer:
     def _note_memory(self, fields: dict[str, str]) -> None:
         self._used_bytes = int(require_field(fields, "used_memory"))
         self.memory_max, self._new_entries = read_memory_max(fields), 0
-        self.content_bytes_max = min(self._budget_bytes, int(CONTENT_SHARE * self.memory_max) or self._budget_bytes)
+        self.content_bytes_max = limit_contents(fields, self._budget_bytes)
         free_bytes = max(ENTRY_SHARE * self.memory_max - self._used_bytes, SENDS_SHARE_MIN * self.memory_max)
         self.sends_budget_bytes = int(min(max(BUDGET_BYTES_MIN, self.content_bytes_max), free_bytes or inf))
         self._full, self._is_short = why_full(fields), is_short(fields)
-        limit = self.memory_max or int(fields.get("total_system_memory", 0))
+        limit = read_memory_limit(fields)
         self._memory_ratio = self._used_bytes / limit if limit else 0.0
 
     async def _greet(self, send: Send) -> None:

@@ -27,8 +27,8 @@ def command(form: str, endpoint: str | None, queue_prefix: str | None, **given: 
     declared queues); whether each subscription could deliver; the open-file limit, data directory, journal, disk and
     certificate; each Redis server (password, version, role, persistence, eviction, memory, clock); and Cassandra
     (schema, replication, commit log, data centre, clocks, the last repair). Exits with 1 on errors, and with 0 if there
-    are only warnings. To try journal_url, it writes the empty file .write-check there. It asks public_url whether a
-    server takes calls.
+    are only warnings, such as that nothing listens on the port. To try journal_url, it writes the empty file
+    .write-check there. It asks public_url whether a server takes calls.
 
     With --endpoint it takes no settings, and acts as a client with the key in the AWS_* variables: on a queue of its
     own, it sends, receives and deletes a small and a large message, and waits for a long poll of 20 seconds.

@@ -21,8 +21,8 @@ from cqs.store.cassandra.statements import Write
 from cqs.store.identity import locate
 
 KIND = "declaration"
-WHOLE_BYTES = 4 << 20
-"""The size up to which the cell is written whole. A common guardrail refuses a value of more than 5 MiB."""
+WHOLE_BYTES = cql.VALUE_BYTES_MAX
+"""The size up to which the cell is written whole."""
 WHOLE_BYTES_MAX = (16 << 20) - (128 << 10)
 """That size while an older node runs: Cassandra's default limit for a request, less room for one user."""
 

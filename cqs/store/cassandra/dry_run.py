@@ -24,22 +24,23 @@ from cassandra.query import BatchStatement, BatchType
 from cassandra.util import min_uuid_from_time
 
 from cqs.clock import Clock
+from cqs.limits import VISIBILITY_S_MAX
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.addresses import TTL_S_MAX
 from cqs.store.cassandra.coordination import REMOVAL_AHEAD_MS
+from cqs.store.cassandra.dedup.in_doubt import SKEW_MS_MAX
 from cqs.store.cassandra.driver import connect
 from cqs.store.cassandra.driver.errors import reason_of_node
-from cqs.store.cassandra.driver.session import PAGE_ROWS
 from cqs.store.cassandra.options import Options
-from cqs.store.cassandra.statements import Kind, Statement
+from cqs.store.cassandra.statements import PAGE_ROWS, VALUE_BYTES_MAX, Kind, Statement
 from cqs.topic import Topic
 
 NODES_AT_ONCE = 8
-BEHIND_MS_MAX = 86_400_000
+BEHIND_MS_MAX = 2 * VISIBILITY_S_MAX * 1_000 - 600_000
 """The age of the earliest timestamp that is tried. A lease that ends is recorded with the time at which it began, which
-may be over twelve hours ago."""
-BODY_BYTES_MAX = (1 << 20) + 1_024
-"""The largest message, with room for what encryption adds."""
+may be over twelve hours ago. It stays clear of a whole day, since Cassandra compares with a time that lags."""
+AHEAD_MS_MAX = REMOVAL_AHEAD_MS + SKEW_MS_MAX
+"""How far ahead the latest timestamp is: that of a removal, by a node whose clock is fast."""
 _ESCAPE_BYTES, _ENVELOPE_BYTES = 6, 8_192
 _UNUSED_NUMBER = -(1 << 63)
 _TIMESTAMP = "[timestamp]"
@@ -65,15 +66,19 @@ class Objection:
     text: str
 
 
+def measure_notification(message_bytes: int) -> int:
+    """Returns the most bytes that a message takes in its JSON envelope, where each byte may need an escape."""
+    return message_bytes * _ESCAPE_BYTES + _ENVELOPE_BYTES
+
+
 def measure_largest_body(topics: Iterable[Topic]) -> int:
-    """Returns the size of the largest body that may be stored, in bytes. A topic stores copies in their JSON envelope,
-    where each byte of the message may need an escape."""
+    """Returns the size of the largest value that may be stored, in bytes, while these topics exist."""
     sizes = [one.message_size_max for one in topics if not all(each.is_raw for each in one.subscriptions)]
-    return max(BODY_BYTES_MAX, max(sizes, default=0) * _ESCAPE_BYTES + _ENVELOPE_BYTES)
+    return max(VALUE_BYTES_MAX, measure_notification(max(sizes, default=0)))
 
 
 async def try_statements(
-    options: Options, clock: Clock, *, has_topics: bool, is_global: bool, body_bytes: int = BODY_BYTES_MAX
+    options: Options, clock: Clock, *, has_topics: bool, is_global: bool, body_bytes: int = VALUE_BYTES_MAX
 ) -> list[Objection]:
     """Runs every statement on every node of the data centre, and returns their objections. Leaves only a tombstone for
     each table and node. Skips nodes that are down. `is_global`: the keyspace is in several data centres. Raises
@@ -95,7 +100,7 @@ class _DryRun(connect.ClusterConnection):
     ) -> None:
         super().__init__(options, reaches_all=True)
         self._clock, self._named, self._is_global = clock, named, is_global
-        self._payloads = {"body": bytes(body_bytes), "meta": bytes(BODY_BYTES_MAX)}
+        self._payloads = {"body": bytes(body_bytes), "meta": bytes(VALUE_BYTES_MAX)}
         self._prepared: dict[Statement, Any] = {}
 
     def try_nodes(self) -> list[Objection]:
@@ -148,7 +153,7 @@ class _DryRun(connect.ClusterConnection):
         table = f'"{self._options.keyspace}".{markers[0].table_name}'
         where = " AND ".join(f"{column} = {_make_unused(kind, key)!r}" for column, kind in partition_key.items())
         deletion = f"DELETE FROM {table} WHERE {where}"
-        for ahead_ms in (-BEHIND_MS_MAX, REMOVAL_AHEAD_MS) if _TIMESTAMP in names else ():
+        for ahead_ms in (-BEHIND_MS_MAX, AHEAD_MS_MAX) if _TIMESTAMP in names else ():
             values[names.index(_TIMESTAMP)] = stamp = (self._clock.now_ms() + ahead_ms) * 1_000
             deletion = f"DELETE FROM {table} USING TIMESTAMP {stamp} WHERE {where}"
             yield deletion  # Alone, since Cassandra does not check the timestamps within a batch.

@@ -199,10 +199,11 @@ class CassandraIdentities:
         last: list[Write] = []
         for new in (one for one in records if isinstance(one, Declarations)):
             stored, cell = await self._read_declarations(), declarations.plan_cell(REALM, new)
-            if not stored.rows and fits(batch := [*(write for _, write in writes), cell]):
+            size, batch = measure([cell]), [*(write for _, write in writes), cell]
+            if not stored.rows and size <= declarations.WHOLE_BYTES and fits(batch):
                 return [batch]
             writes = [*writes, *stored.plan_rows(REALM, new)]
-            if await self._must_write_whole(measure([cell])):
+            if await self._must_write_whole(size):
                 last = [cell, Write(cql.DROP_IDENTITIES, (REALM, declarations.KIND))]
             else:
                 last = stored.plan_reseal(REALM, new)

@@ -21,7 +21,7 @@ _STATEMENT_BYTES = 100
 
 def measure(writes: Iterable[Write]) -> int:
     """Returns about how many bytes the writes take in a request."""
-    return sum(_STATEMENT_BYTES + sum(len(str(value)) for value in one.values) for one in writes)
+    return sum(_STATEMENT_BYTES + sum(len(str(value).encode()) for value in one.values) for one in writes)
 
 
 def fits(writes: Iterable[Write]) -> bool:

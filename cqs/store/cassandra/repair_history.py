@@ -32,15 +32,13 @@ from cassandra.util import max_uuid_from_time, unix_time_from_uuid1
 from cqs.errors import StoreUnavailable
 from cqs.store.cassandra.driver.connect import ClusterConnection
 from cqs.store.cassandra.driver.errors import describe_error
-from cqs.store.cassandra.statements import Row
+from cqs.store.cassandra.statements import PAGE_ROWS, PARTITION_KEYS_MAX, Row
 from cqs.store.repair_status import RepairStatus
 
 TABLES = ("messages", "identities", "queues", "topics")
 """The tables whose repairs are checked: those in which a deleted row does harm if it comes back."""
-PAGE_ROWS = 1_000
 PAGES_MAX = 50
 """The maximum number of pages of history that are read for one table."""
-COMMANDS_AT_ONCE = 20
 AHEAD_MS_MAX = 60_000
 """A record from further in the future was written by a wrong clock, and proves nothing."""
 _TOKEN_MIN, _TOKEN_MAX = -(2**63), 2**63 - 1
@@ -141,7 +139,7 @@ class _History:
     async def _read_commands(self, commands: Set[UUID]) -> None:
         self._repairs |= dict.fromkeys(commands)
         unread = iter(commands)
-        while batch := tuple(islice(unread, COMMANDS_AT_ONCE)):
+        while batch := tuple(islice(unread, PARTITION_KEYS_MAX)):
             rows = await self._ask(_COMMANDS.format(", ".join(["%s"] * len(batch))), batch)
             for command, started, options, ranges in rows:
                 if (options or {}).get("incremental") == "true":

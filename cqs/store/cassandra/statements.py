@@ -12,7 +12,7 @@ A condition on a static column alone makes Cassandra look for the partition's fi
 expired rows. So each has a second condition, on a row that is never written: then only that row is read.
 
 Statements stay within the guardrails that operators commonly set: none filters, no timestamp is more than a minute
-ahead, and the list of an IN comes from `split_keys`.
+ahead, the list of an IN comes from `split_keys`, and a batch has one partition key.
 """
 
 from __future__ import annotations
@@ -30,6 +30,11 @@ UNSET: object = UNSET_VALUE
 PARTITION_KEYS_MAX, CLUSTERING_KEYS_MAX = 20, 25
 """The most keys in one statement. These are the usual values of the guardrails partition_keys_in_select and
 in_select_cartesian_product."""
+PAGE_ROWS = 1_000
+"""The most rows in one page, which the guardrail page_size must allow."""
+VALUE_BYTES_MAX = 2 << 20
+"""The largest value, which the guardrail column_value_size must allow. Only a notification may be larger, if its topic
+has a raised size limit."""
 _Key = TypeVar("_Key")
 _TABLE = re.compile(r"\b(FROM|INTO|UPDATE) (\w+)\b(?!\.)")
 

@@ -3,38 +3,45 @@
 from __future__ import annotations
 
 import asyncio
+import base64
+import json
+import re
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import boto3
 import pytest
 
 from cqs.clock import SystemClock
+from cqs.doctor.redis_checks import ACL_RULES
 from cqs.errors import StoreUnavailable
-from cqs.store.cassandra import Options, checks, schema
+from cqs.limits import MESSAGE_SIZE_MAX
+from cqs.store.cassandra import Options, checks, declarations, schema
+from cqs.store.cassandra.identity import REALM
 from cqs.util.finding import Level
 from deploy.cluster.jars import IS_VERSION_4, VERSION
+from deploy.cluster.ports import free_ports
+from deploy.cluster.redis_process import RedisProcess
 from tests.contract.cassandra.home import SECONDS_MAX, ask
 from tests.integration.doctor_case import Told, doctor
-from tests.integration.process import serving
+from tests.integration.process import Served, serving
 from tests.support.cassandra_server import Ring, Tuning, options_of, to_flags
+from tests.support.documented_limits import read_guardrails
 from tests.support.needs import needs
 from tests.support.receiver import Receiver
 from tests.support.waiting import wait_until
 
 pytestmark = [needs("java", "mvn"), pytest.mark.extended, pytest.mark.timeout(600)]
-TOO_STRICT = {
-    "partition_keys_in_select_fail_threshold: 19": ("error", "partition_keys_in_select"),
-    "in_select_cartesian_product_warn_threshold: 24": ("warning", "in_select_cartesian_product"),
-    "page_size_warn_threshold: 999": ("warning", "page_size"),
-    "read_consistency_levels_disallowed: [ALL]": ("error", "read_consistency_levels"),
+LEVELS = {"ANY", "ONE", "TWO", "THREE", "QUORUM", "ALL", "SERIAL", "EACH_QUORUM"}
+LEVELS |= {"LOCAL_ONE", "LOCAL_QUORUM", "LOCAL_SERIAL"}
+USERS = 900
+SINCE_5 = ("column_value_size", "minimum_timestamp", "maximum_timestamp")
+THRESHOLDS = {
+    name.removesuffix("_*_threshold"): values[0]
+    for name, values in read_guardrails().items()
+    if "*" in name and not (IS_VERSION_4 and name.startswith(SINCE_5))
 }
-if not IS_VERSION_4:
-    TOO_STRICT |= {
-        "maximum_timestamp_fail_threshold: 10s": ("error", "maximum_timestamp"),
-        "minimum_timestamp_warn_threshold: 6h": ("warning", "minimum_timestamp"),
-        "column_value_size_warn_threshold: 512KiB": ("warning", "column_value_size"),
-    }
 
 
 def build_ring(*settings: str) -> Ring:
@@ -115,12 +122,67 @@ async def test_the_log_records_each_kind_of_complaint(ring: Ring, options: Optio
         assert words in logged
 
 
-def test_the_doctor_names_each_guardrail_that_is_too_strict(tmp_path: Path) -> None:
-    with build_ring(*TOO_STRICT) as ring:
+def test_the_doctor_names_each_guardrail_that_is_one_step_below_the_manual(tmp_path: Path) -> None:
+    settings, expected = ["read_consistency_levels_disallowed: [ALL]"], {("error", "read_consistency_levels")}
+    for name, value in THRESHOLDS.items():
+        kind, level = ("fail", "error") if name.startswith(("partition", "maximum")) else ("warn", "warning")
+        lower = re.sub(r"\d+", lambda number: str(int(number[0]) - 1), value)
+        settings.append(f"{name}_{kind}_threshold: {lower}")
+        expected.add((level, name))
+    with build_ring(*settings) as ring:
         found = examine(apply_schema(ring), tmp_path).findings
 
-    named = {(level, to_do.split()[3]) for level, part, _, to_do in found if part == "guardrails"}
-    assert named == set(TOO_STRICT.values()), found
+    assert {(level, to_do.split()[3]) for level, part, _, to_do in found if part == "guardrails"} == expected, found
+
+
+def pass_largest_messages(server: Served, name: str) -> None:
+    """Sends, receives and deletes two messages of the largest size, and 300 small ones in concurrent batches."""
+    is_fifo = name.endswith(".fifo")
+    attributes = {"FifoQueue": "true", "ContentBasedDeduplication": "true"} if is_fifo else {}
+    url = server.call("CreateQueue", QueueName=name, Attributes=attributes)["QueueUrl"]
+
+    def send(bodies: list[str]) -> None:
+        entries = [{"Id": str(n), "MessageBody": one, "MessageGroupId": one[:9]} for n, one in enumerate(bodies)]
+        assert len(server.call("SendMessageBatch", QueueUrl=url, Entries=entries)["Successful"]) == len(bodies)
+
+    batches = [[letter * MESSAGE_SIZE_MAX] for letter in "ab"]
+    batches += [[f"{batch}-{number}" for number in range(10)] for batch in range(30)]
+    with ThreadPoolExecutor(16) as threads:
+        list(threads.map(send, batches))
+    server.consume(url, 302)
+
+
+def write_large_users_file(path: Path) -> None:
+    """Writes a file whose declarations take over 2 MiB."""
+    queues = json.dumps([f"{'q' * 70}{number}" for number in range(30)])
+    path.touch(0o600)
+    path.write_text("".join(f'[[user]]\nname = "user{number}"\nsend = {queues}\n' for number in range(USERS)))
+
+
+@needs("redis-server")
+def test_the_doctor_passes_and_the_largest_work_is_done_at_exactly_the_documented_limits(tmp_path: Path) -> None:
+    settings = [f"{name}_{kind}_threshold: {value}" for name, value in THRESHOLDS.items() for kind in ("warn", "fail")]
+    for name, allowed in read_guardrails().items():
+        if "consistency" in name:
+            settings.append(f"{name}: [{', '.join(sorted(LEVELS - set(allowed)))}]")
+    settings += ["batch_size_warn_threshold: 1KiB", "batch_size_fail_threshold: 1KiB"]
+    settings.append("unlogged_batch_across_partitions_warn_threshold: 1")
+    write_large_users_file(users := tmp_path / "users.toml")
+    acl = ["--user", "cqs", "on", ">hush", *ACL_RULES.split()]
+    with build_ring(*settings) as ring, RedisProcess(*acl, port=(port := free_ports(["127.0.0.1"], 1)[0])):
+        flags = ["--data-dir", str(tmp_path), *to_flags(apply_schema(ring))]
+        flags += ["--redis", f"redis://cqs:hush@127.0.0.1:{port}", "--master-key", base64.b64encode(bytes(32)).decode()]
+        told, before = doctor(*flags), ring.read_warnings()
+        assert (told.code, [level for level, _ in told.about("guardrails") + told.about("redis")]) == (0, ["ok", "ok"])
+
+        with serving(*flags, "--users-file", str(users)) as server:
+            for name in ("large", "large.fifo"):
+                pass_largest_messages(server, name)
+            assert "refuses" not in server.get("/ready")[1]
+
+        query = f"SELECT name FROM identities WHERE realm = '{REALM}' AND kind = '{declarations.KIND}'"
+        assert len(asyncio.run(ask(options_of(ring), query))) == USERS
+        assert ring.read_warnings() == before
 
 
 @pytest.mark.parametrize(("limit", "size"), [("2MiB", 256 << 10), ("7MiB", 1 << 20)])

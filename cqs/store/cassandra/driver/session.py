@@ -53,12 +53,11 @@ from cqs.store.cassandra.driver.ring_clock import RingClock
 from cqs.store.cassandra.driver.scheduler import Line, Scheduler, Turn
 from cqs.store.cassandra.driver.streams import SMALL_REQUEST_BYTES, has_room
 from cqs.store.cassandra.options import Options
-from cqs.store.cassandra.statements import Decision, Kind, Row, Statement, Write
+from cqs.store.cassandra.statements import PAGE_ROWS, Decision, Kind, Row, Statement, Write
 from cqs.store.group_commit import CLOSED
 from cqs.util.failures import find_work
 
 PREPARE_AT_ONCE = 8
-PAGE_ROWS = 1_000
 WAIT_S_MAX, BACKGROUND_WAIT_S_MAX = 5.0, 30.0
 """How long a request waits for its turn. A fill that gave up would begin again, and so add to the load."""
 RETRY_S_MIN = 0.1

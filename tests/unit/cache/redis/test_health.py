@@ -4,7 +4,7 @@ import pytest
 
 from cqs.cache.redis.health import Unfit, check_fit, is_short, is_volatile, why_full
 
-HIDDEN = {"redis_version": "7.4.0", "role": "master", "used_memory": "1000"}
+HIDDEN = {"redis_version": "7.4.0", "role": "master", "run_id": "abc", "used_memory": "1000"}
 
 
 def test_a_server_that_hides_its_memory_limit_is_used_unless_it_says_that_it_evicts_any_key():

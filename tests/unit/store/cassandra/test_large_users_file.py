@@ -102,6 +102,16 @@ async def test_no_request_grows_with_the_file_and_a_further_user_takes_one():
     assert max(session.sizes) <= LIMIT
 
 
+async def test_a_cell_above_the_limit_of_a_value_is_not_written_although_a_batch_has_room(monkeypatch):
+    monkeypatch.setattr(identity_batches, "BATCH_BYTES", 100 * LIMIT)
+    node, session = make_node()
+
+    assert await apply(node, USERS) == []
+
+    assert await count_whole_entries(node) == len(USERS)
+    assert WHOLE not in session.rows
+
+
 async def test_a_mistake_in_the_last_entry_changes_nothing():
     node, session = make_node()
 
