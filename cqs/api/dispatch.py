@@ -394,7 +394,8 @@ def _is_all_or_nothing(action: str) -> bool:
 
 def _is_look_up(error: SqsError, head: Head) -> bool:
     """Returns whether a `cqs` command has missed a queue. It may have expected that, or else shows the hint itself."""
-    return isinstance(error, QueueDoesNotExist) and head.get(b"x-cqs-auto-create") == b"false"
+    is_command = head.get(b"x-cqs-auto-create") == b"false" or optional_calls.is_marked(head)
+    return is_command and isinstance(error, QueueDoesNotExist)
 
 
 def _redact(error: Exception, request: Request, head: Head) -> Exception:

@@ -25,10 +25,15 @@ _READS = frozenset(
 )
 
 
+def is_marked(head: Head) -> bool:
+    """Returns whether the client claims that the call is optional."""
+    return head.get(_HEADER) == b"true"
+
+
 def is_declined(error: Exception, head: Head, action: str, given: Shape | None) -> bool:
     """Returns whether the error only declines an optional call. `given` is None unless the call was authenticated and
     decoded."""
-    if head.get(_HEADER) != b"true":
+    if not is_marked(head):
         return False
     if given is not None:
         is_denied = isinstance(error, errors.AccessDenied | errors.QueueDoesNotExist | errors.NotFound)

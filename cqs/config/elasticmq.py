@@ -129,7 +129,7 @@ def _convert_duration(queue: Section, key: str, doubts: list[str]) -> str:
     if _NUMBER.fullmatch(written) and float(written):
         doubts.append(
             f"{queue.path}.{key} = {written} has no unit, so it means milliseconds, as in ElasticMQ, and gives "
-            f"{seconds} s: write {written} seconds or {written} ms"
+            f"{seconds} s: write {written}s or {written}ms"
         )
     return seconds
 

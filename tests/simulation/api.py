@@ -37,7 +37,7 @@ class Answered(NamedTuple):
 class _Dispatcher(Dispatcher):
     """Replies with the exception itself, since the wire would hide a bug behind ServiceUnavailable."""
 
-    def _error_reply(self, family, codec, error, request_id, action):
+    def _error_reply(self, family, codec, error, *_):
         return type(error).__name__, Reply(500, [(b"error", error)], b"")
 
 

@@ -22,7 +22,7 @@ from spark_jobs.checks.verdict import decide_verdict
 from spark_jobs.journal.census_progress import CensusProgress
 from spark_jobs.journal.integrity import FileSummary, Integrity
 from spark_jobs.journal.tables import Step, to_arrow
-from tests.spark.checks.test_loss_rule import (
+from tests.spark.checks.steps import (
     ENDED,
     LOST,
     OPEN,

@@ -2,7 +2,8 @@
 
 from pathlib import Path
 
-from cqs.ids import ms_of, text_of
+from cqs.audit.census import build_census, encode_census
+from cqs.ids import first_at, ms_of, text_of
 from tests.spark.golden import Golden
 from tests.spark.streams import run
 
@@ -33,6 +34,19 @@ class Servers(Golden):
     def list_open(self):
         latest = max((self.folder / "out" / "states").iterdir(), key=lambda path: int(path.name))
         return {row.address for name in ("open",) for row in self._spark.read.parquet(str(latest / name)).collect()}
+
+
+class Counted(Servers):
+    def __init__(self, spark, folder):
+        super().__init__(spark, folder)
+        self._listed = set()
+
+    def count(self, queue, stored):
+        self.tick()
+        now_ms = self.clock.now_ms()
+        census = build_census(now_ms, 0, first_at(now_ms), [one.address for one in stored], self._listed)
+        self._listed |= {minute.digest for minute in census.minutes}
+        self.journals[0].record_census(queue, encode_census(census))
 
 
 def ids(*messages):

@@ -2,27 +2,13 @@
 
 import pytest
 
-from cqs.audit.census import build_census, encode_census
 from cqs.audit.inventory import build_inventories, encode_inventory
-from cqs.ids import first_at, text_of
+from cqs.ids import text_of
 from spark_jobs.audit import Rules, audit
 from spark_jobs.checks.verdict import State
-from tests.spark.stream.servers import DELAY_MS, Servers, ids, listed
+from tests.spark.stream.servers import DELAY_MS, Counted, Servers, ids, listed
 
 pytestmark = pytest.mark.extended
-
-
-class Counted(Servers):
-    def __init__(self, spark, folder):
-        super().__init__(spark, folder)
-        self._listed = set()
-
-    def count(self, queue, stored):
-        self.tick()
-        now_ms = self.clock.now_ms()
-        census = build_census(now_ms, 0, first_at(now_ms), [one.address for one in stored], self._listed)
-        self._listed |= {minute.digest for minute in census.minutes}
-        self.journals[0].record_census(queue, encode_census(census))
 
 
 def test_losses_in_a_parked_backlog_and_a_late_file_are_those_of_a_batch(spark, in_parts, tmp_path, monkeypatch):

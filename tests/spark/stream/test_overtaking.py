@@ -2,8 +2,7 @@
 
 import pytest
 
-from tests.spark.stream.servers import DELAY_MS, ids, listed
-from tests.spark.stream.test_census import Counted
+from tests.spark.stream.servers import DELAY_MS, Counted, ids, listed
 
 pytestmark = pytest.mark.extended
 

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import tomllib
 from contextlib import nullcontext
-from importlib import metadata, util
+from importlib import util
 from importlib.machinery import ModuleSpec
+from pathlib import Path
 
 import pytest
 from packaging.requirements import Requirement
@@ -34,12 +35,14 @@ async def test_doctor_says_what_the_server_says(place: str, monkeypatch: pytest.
     ("version", "is_enough"), [("4.6.0", False), ("5.0.0", False), ("5.0.1", True), ("10.0.0b1", True)]
 )
 def test_only_a_server_on_redis_needs_a_recent_redis_py(
-    version: str, is_enough: bool, monkeypatch: pytest.MonkeyPatch
+    version: str, is_enough: bool, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     (always,) = [one for one in map(Requirement, project["dependencies"]) if one.name == "redis"]
     (extra,) = [one for one in map(Requirement, project["optional-dependencies"]["redis"]) if one.name == "redis"]
-    monkeypatch.setattr(metadata, "version", lambda _: version)
+    (tmp_path / f"redis-{version}.dist-info").mkdir()
+    (tmp_path / f"redis-{version}.dist-info" / "METADATA").write_text(f"Name: redis\nVersion: {version}\n")
+    monkeypatch.syspath_prepend(tmp_path)
 
     assert not always.specifier
     assert str(extra.specifier) == f">={cqs.cache.redis.REDIS_PY_MIN}"
