@@ -81,8 +81,9 @@ def _accepts_json(head: Head) -> bool:
 
 def _wants_json(request: Request, head: Head) -> bool:
     """Returns whether a caller of SNS or STS asks for JSON: by its Accept header, or by a parameter, as boto 2 does.
-    AWS's SDKs read only XML, whatever header an HTTP library or a proxy adds to their requests."""
-    if not _accepts_json(head):
+    A header that also admits XML gets XML, since it is the default of libraries such as axios. AWS's SDKs read only
+    XML, whatever header an HTTP library or a proxy adds to their requests."""
+    if not _accepts_json(head) or b"*" in head[b"accept"] or b"xml" in head[b"accept"]:
         return find_word(request, b"ContentType=") == "JSON"
     return not (any(name in head for name in _SDK_HEADERS) or head.get(b"user-agent", b"").startswith(_SDK_AGENTS))
 

@@ -13,6 +13,7 @@ from tests.protocol.world import STANDARD, ApiHarness, form_request, headers_of,
 from tests.unit.api.sns_wire import build_form
 
 ACCEPTS = (b"Accept", b"application/json, text/plain, */*")
+ONLY_JSON = (b"Accept", b"application/json")
 
 
 async def answered(world: ApiHarness, action: str, **parameters: str) -> dict[str, Any]:
@@ -97,7 +98,7 @@ async def test_batch_tells_what_failed_and_what_did_not() -> None:
 
 async def call_sns_for_json(world: ApiHarness, action: str, **given: Any) -> Any:
     """Returns the result, or None if the response has none."""
-    reply = await world.dispatcher.dispatch(form_request(urlencode(build_form(action, **given)).encode(), ACCEPTS))
+    reply = await world.dispatcher.dispatch(form_request(urlencode(build_form(action, **given)).encode(), ONLY_JSON))
     response = json.loads(reply.body)[f"{action}Response"]
     assert headers_of(reply)["content-type"] == "application/json"
     assert response["ResponseMetadata"]["RequestId"]
@@ -131,7 +132,7 @@ async def test_an_error_of_sns_keeps_its_code_and_status() -> None:
     world = await make_world()
     form = urlencode(build_form("GetTopicAttributes", TopicArn=TOPIC)).encode()
 
-    reply = await world.dispatcher.dispatch(form_request(form, ACCEPTS))
+    reply = await world.dispatcher.dispatch(form_request(form, ONLY_JSON))
 
     assert reply.status == 404
     assert json.loads(reply.body) == {
@@ -144,11 +145,15 @@ async def test_an_error_of_sns_keeps_its_code_and_status() -> None:
 @pytest.mark.parametrize(
     ("more", "headers", "start"),
     [
-        ("", [ACCEPTS], '{"%sResponse"'),
+        ("", [ONLY_JSON], '{"%sResponse"'),
         ("&ContentType=JSON", [(b"User-Agent", b"Boto/2.49.0")], '{"%sResponse"'),
+        ("", [(b"Accept", b"application/json; charset=utf-8")], '{"%sResponse"'),
+        ("", [ACCEPTS], '<?xml version="1.0"?><%sResponse'),  # the default of axios and Angular
+        ("", [(b"Accept", b"application/json, */*;q=0.5")], '<?xml version="1.0"?><%sResponse'),  # of HTTPie
+        ("", [(b"Accept", b"application/json, text/json, text/xml")], '<?xml version="1.0"?><%sResponse'),
         ("", [(b"Accept", b"text/xml, application/json")], '<?xml version="1.0"?><%sResponse'),
-        ("", [ACCEPTS, (b"amz-sdk-invocation-id", b"1")], '<?xml version="1.0"?><%sResponse'),
-        ("", [ACCEPTS, (b"User-Agent", b"aws-sdk-nodejs/2.1692.0")], '<?xml version="1.0"?><%sResponse'),
+        ("", [ONLY_JSON, (b"amz-sdk-invocation-id", b"1")], '<?xml version="1.0"?><%sResponse'),
+        ("", [ONLY_JSON, (b"User-Agent", b"aws-sdk-nodejs/2.1692.0")], '<?xml version="1.0"?><%sResponse'),
     ],
 )
 async def test_json_is_for_who_asks_but_not_for_an_sdk(action: str, more: str, headers: Any, start: str) -> None:
