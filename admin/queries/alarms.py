@@ -195,7 +195,8 @@ def _build_redelivery_alarm(context: RequestContext, queue: Queue) -> Alarm:
         text = f"{queue.name}: consumers keep failing on {count}. One was received {since}."
     is_futile = bool(received and not deleted)
     if is_futile:
-        text += f" In ten minutes{_describe_scope(context)}, it had {counted(received, 'receive')} and no delete."
+        text += f" In ten minutes{_describe_scope(context)}, the queue had {counted(received, 'receive')}"
+        text += " and no delete."
     level = DANGER if is_futile and engine.cluster.is_standalone else WARNING
     return Alarm(level, -1e13 - len(failing), text, context.links.queue(queue), "Look")
 

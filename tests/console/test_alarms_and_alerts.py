@@ -75,7 +75,7 @@ async def desk() -> AsyncIterator[Desk]:
 
 
 TROUBLES = {
-    "CqsConsumersFail": {"failing": r": consumers keep failing on 1 message\. .*had \d+ receives and no delete"},
+    "CqsConsumersFail": {"failing": r": consumers keep failing on 1 message\. .*queue had \d+ receives and no delete"},
     "CqsGroupsBlocked": {"blocked.fifo": " has 1 blocked group: the first message of “g” was received 85 times"},
     "CqsOldestMessageOld": {
         "hung": r": its oldest message is [^.]+ old\. A consumer may hang: 1 message is in flight",
@@ -166,4 +166,4 @@ async def test_blocked_groups_are_above_the_charts_within_15_minutes(desk: Desk)
 
     assert "orders.fifo has 1 blocked group: the first message of “<b>shop</b>”" in (await desk.get("/")).words
     page = await desk.get(f"/q/{queue.account}/{queue.name}")
-    assert re.search("Blocked groups .* <b>shop</b> in flight 3 .* Charts", page.words), page.words
+    assert re.search("Blocked groups .* <b>shop</b> 3 .*Messages in flight .*Charts", page.words), page.words
