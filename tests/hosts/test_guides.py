@@ -185,6 +185,8 @@ def test_the_guide_of_one_server(network):
 
     install_cqs(network, re.search("pip install.*", guide.find_block("useradd"))[0], [host])
     run_shell(host, "cat > /etc/cqs.toml", typed=guide.find_block("data_dir ="))
+    run_shell(host, re.search(".*/etc/cqs.toml.*", guide.find_block("useradd"))[0])
+    assert "signed" in run_shell(host, "cat /etc/cqs.toml"), "a second paste of step 1 must keep the settings"
     application_key = create_users(host, find_step("cqs user add"))
     server = Service(host, "/etc/systemd/system/cqs.service")
     server.start()
