@@ -73,7 +73,7 @@ def check_port(config: Config) -> tuple[list[Finding], bool]:
     if not listening.port:
         return [], False
     problem = f"nothing listens at {sockets.local_url(listening)}, so no server with these settings runs here"
-    to_do = "start it; if it should be running, see its log (with systemd: journalctl -u cqs)"
+    to_do = "start the server; if it should be running, see its log (with systemd: journalctl -u cqs)"
     return [warning(part, problem, to_do)], False
 
 

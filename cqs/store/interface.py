@@ -15,7 +15,7 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection, Sequence
 from enum import StrEnum
 from pathlib import Path
-from typing import NamedTuple, Protocol
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 import msgspec
 
@@ -27,9 +27,11 @@ from cqs.message import Message
 from cqs.queue import Queue, QueueName
 from cqs.store.damage import Damage
 from cqs.store.identity import Record
-from cqs.store.recent_sends import RecentSends
 from cqs.store.repair_status import RepairStatus
 from cqs.topic import Topic, TopicName
+
+if TYPE_CHECKING:  # The process that writes to SQLite starts sooner without asyncio.
+    from cqs.store.recent_sends import RecentSends
 
 
 class Unreadable(StoreUnavailable):
