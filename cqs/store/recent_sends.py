@@ -28,6 +28,7 @@ from cqs.errors import CqsError, StoreUnavailable
 from cqs.invocation import WINDOW_MS, Invocation, limit_window_ms
 from cqs.message import Message
 from cqs.queue import GENERATION_BITS, Queue
+from cqs.store.interface import SendRow
 
 BYTES_MAX = 64 << 20
 SEGMENT_BYTES = 2 << 20
@@ -44,8 +45,6 @@ _FAILED = 0
 """Stands for the attempt's number in the record of a first attempt that failed. Such records are only in memory."""
 _log = structlog.get_logger("cqs.store")
 
-SendRow = tuple[int, int, bytes]
-"""A row of the log: its position, when it was written (ms), and its records."""
 Parts = Sequence[tuple[Queue, Sequence[Message]]]
 ReadRows = Callable[[int, int, bool], Awaitable[Sequence[bytes]]]
 

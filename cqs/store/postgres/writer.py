@@ -18,11 +18,10 @@ from cqs.errors import CqsError, OutcomeUnknown, StoreUnavailable
 from cqs.message import Message
 from cqs.store import rows
 from cqs.store.dedup import SEQUENCE_MS_SHIFT
-from cqs.store.interface import Held, Key, Lease
+from cqs.store.interface import Held, Key, Lease, SendRow
 from cqs.store.postgres.connection import Connection, Rows
 from cqs.store.postgres.errors import DiskFull, Fenced
 from cqs.store.postgres.term import Term
-from cqs.store.recent_sends import SendRow
 from cqs.store.tombstones import Tombstones
 from cqs.util.failures import report_failure
 

@@ -8,8 +8,7 @@ from collections.abc import Sequence
 from cqs import ids
 from cqs.errors import StoreUnavailable
 from cqs.store import rows
-from cqs.store.interface import Lease
-from cqs.store.recent_sends import SendRow
+from cqs.store.interface import Lease, SendRow
 from cqs.store.sqlite import sql
 from cqs.store.sqlite.jobs import Append, Delete, Job, Leases, Relocate, Work
 from cqs.store.sqlite.schema import PAGE_BYTES

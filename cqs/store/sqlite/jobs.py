@@ -16,8 +16,7 @@ import msgspec
 from cqs.errors import CqsError, StoreUnavailable
 from cqs.message import Message
 from cqs.queue import QueueName
-from cqs.store.interface import Held, Key, Lease, Move
-from cqs.store.recent_sends import SendRow
+from cqs.store.interface import Held, Key, Lease, Move, SendRow
 
 WORK_PAGES = 4
 
