@@ -8,6 +8,9 @@ WINDOW_MS = 300_000
 """For how long a retry is recognized."""
 KEY_BYTES = 16
 ATTEMPT_MAX = 255
+SendRow = tuple[int, int, bytes]
+"""A row of the log of recent sends (`cqs.store.recent_sends`): its position, when it was written (ms), and its
+records."""
 
 
 class Invocation(msgspec.Struct, frozen=True, gc=False):

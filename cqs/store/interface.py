@@ -33,9 +33,6 @@ from cqs.topic import Topic, TopicName
 if TYPE_CHECKING:  # The process that writes to SQLite starts sooner without asyncio.
     from cqs.store.recent_sends import RecentSends
 
-SendRow = tuple[int, int, bytes]
-"""A row of the log of recent sends: its position, when it was written (ms), and its records."""
-
 
 class Unreadable(StoreUnavailable):
     """Raised when the record asked for is damaged, or of another version: it stays so until an operator acts."""

@@ -25,10 +25,9 @@ import structlog
 from cqs import ids
 from cqs.clock import Clock
 from cqs.errors import CqsError, StoreUnavailable
-from cqs.invocation import WINDOW_MS, Invocation, limit_window_ms
+from cqs.invocation import WINDOW_MS, Invocation, SendRow, limit_window_ms
 from cqs.message import Message
 from cqs.queue import GENERATION_BITS, Queue
-from cqs.store.interface import SendRow
 
 BYTES_MAX = 64 << 20
 SEGMENT_BYTES = 2 << 20

@@ -15,10 +15,11 @@ import msgspec
 
 from cqs import ids
 from cqs.errors import CqsError, OutcomeUnknown, StoreUnavailable
+from cqs.invocation import SendRow
 from cqs.message import Message
 from cqs.store import rows
 from cqs.store.dedup import SEQUENCE_MS_SHIFT
-from cqs.store.interface import Held, Key, Lease, SendRow
+from cqs.store.interface import Held, Key, Lease
 from cqs.store.postgres.connection import Connection, Rows
 from cqs.store.postgres.errors import DiskFull, Fenced
 from cqs.store.postgres.term import Term

@@ -7,8 +7,9 @@ from collections.abc import Sequence
 
 from cqs import ids
 from cqs.errors import StoreUnavailable
+from cqs.invocation import SendRow
 from cqs.store import rows
-from cqs.store.interface import Lease, SendRow
+from cqs.store.interface import Lease
 from cqs.store.sqlite import sql
 from cqs.store.sqlite.jobs import Append, Delete, Job, Leases, Relocate, Work
 from cqs.store.sqlite.schema import PAGE_BYTES
