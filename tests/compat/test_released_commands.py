@@ -26,6 +26,9 @@ TESTS = (
 )
 ALIAS = "import importlib, sys\nsys.modules[__name__] = importlib.import_module({!r})\n"
 DIFFERENCES = {
+    "unit.commands.test_backup.test_a_restore_that_stops_after_its_rename_starts_no_server_and_can_be_repeated": (
+        "The command is the same. The test fakes the internal `replacing`, which has gained an argument."
+    ),
     "unit.commands.test_every_option.test_create_adds_its_tags_to_an_existing_queue": (
         "`cqs create` keeps a tag's value, as before 0.8.0, and warns if it differs."
     ),
