@@ -345,7 +345,7 @@ def _queue_alarms(context: RequestContext, depth: Depth) -> Iterator[Alarm]:
     if should_drain and is_old(ring, counts, context.now_ms):
         text = f"{queue.name}: its oldest message is {duration(age_ms)} old. {_explain_age(context, queue, counts)}"
         yield Alarm(WARNING, -float(age_ms), text, context.links.queue(queue), "Look")
-    elif should_drain and is_waiting and not _is_read(context, queue):
+    elif should_drain and is_waiting and not counts.in_flight and not _is_read(context, queue):
         left = counted(counts.ready, "message waits", "messages wait")
         text = f"{queue.name}: nobody has received from it in the last ten minutes, and {left}."
         yield Alarm(WARNING, -float(age_ms) / 1e3, text, context.links.queue(queue), "Look")

@@ -11,7 +11,7 @@ from cqs.identity import Role
 from cqs.metrics.declarations import CACHE_TROUBLE
 from cqs.node.saturation import TROUBLE
 from cqs.queue import QueueName, Redrive
-from cqs.service import queues
+from cqs.service import queues, revisibility
 from cqs.sharding.shard import shard_of
 from cqs.store.coordination import Node
 from tests.console.desk import Desk, make_desk
@@ -56,6 +56,20 @@ async def test_a_queue_that_nobody_reads_is_told(desk: Desk) -> None:
     desk.bench.clock.advance_ms(1_200_000)
 
     assert "orders: nobody has received from it in the last ten minutes, and 1 message waits." in await words(desk)
+
+
+async def test_a_consumer_that_is_busy_with_a_long_job_is_not_missed_until_its_lease_ends(desk: Desk) -> None:
+    queue = await desk.bench.create("orders", visibility_ms=1_800_000)
+    await desk.bench.send(queue, "one")
+    await desk.bench.receive(queue)
+    await desk.bench.send(queue, "two")
+    await words(desk)
+    desk.bench.clock.advance_ms(1_200_000)
+
+    assert "Nothing needs attention." in await words(desk)
+    desk.bench.clock.advance_ms(1_200_000)
+    await revisibility.step(desk.bench.engine)
+    assert "orders: nobody has received from it" in await words(desk)
 
 
 async def test_a_missing_dead_letter_queue_is_told(desk: Desk) -> None:
