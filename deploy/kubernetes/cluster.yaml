@@ -44,7 +44,7 @@ spec:
               podAffinityTerm: {topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {app: "cqs"}}}
       containers:
         - name: cqs
-          image: "registry.invalid/cqs:0.8.0"
+          image: "registry.invalid/cqs:0.9.0"
           args: [serve]
           env:
             - {name: CQS_AUTH, value: "signed"}
