@@ -1,4 +1,4 @@
-"""Charts as SVG: bars that compare servers, and lines over time."""
+"""Charts as SVG: bars that compare servers, lines over time, and curves of one rate against another."""
 
 from __future__ import annotations
 
@@ -24,6 +24,8 @@ NAMES = {
     "goaws": "goaws, in memory",
 }
 _LEGEND = "Bars are medians; lines span the lowest to the highest round. Each group has its own scale, from zero."
+Curves = Mapping[str, Sequence[tuple[float, float]]]
+"""The points of up to two curves, by name."""
 
 
 class Panel(NamedTuple):
@@ -53,6 +55,47 @@ def draw_lines(panels: Sequence[Panel], step_s: int = 1, tick_s: int = 20, capti
     parts += [_write(_LEFT + at * step, height - 10, f"{at} s", "middle") for at in range(0, seconds, tick_s)]
     parts += [_write(_MARGIN, height - 10 + _LINE * at, line) for at, line in enumerate(caption, 1)]
     return _frame(parts, height + _LINE * len(caption), font_px=12)
+
+
+def draw_curves(panels: Mapping[str, Curves], x_title: str) -> str:
+    """Draws a panel for each title. The panels share the horizontal axis, and all axes begin at zero."""
+    x_ticks = _choose_ticks(max(x for curves in panels.values() for points in curves.values() for x, _ in points))
+    x_scale, height = (_WIDTH - _LEFT - 2 * _MARGIN) / x_ticks[-1], len(panels) * _PANEL + 28 + _LINE
+    parts: list[str] = []
+    for at, (title, curves) in enumerate(panels.items(), 1):
+        parts += _draw_curves(title, curves, at * _PANEL, x_scale)
+    parts += [_write(_LEFT + tick * x_scale, height - 10 - _LINE, f"{tick:,}", "middle") for tick in x_ticks]
+    return _frame([*parts, _write((_LEFT + _WIDTH) / 2, height - 10, x_title, "middle")], height, font_px=12)
+
+
+def _choose_ticks(highest: float) -> range:
+    """Returns up to six round numbers, from 0 to at least `highest`."""
+    power = 10 ** max(0, math.floor(math.log10(max(highest, 1) / 5)))
+    step = next(factor * power for factor in (1, 2, 5, 10) if 5 * factor * power >= highest)
+    return range(0, math.ceil(max(highest, 1) / step) * step + 1, step)
+
+
+def _draw_curves(title: str, curves: Curves, bottom: int, x_scale: float) -> Iterator[str]:
+    ticks = _choose_ticks(max(y for points in curves.values() for _, y in points))
+    top, y_scale = bottom - _PANEL + _TITLE, (_PANEL - _TITLE) / ticks[-1]
+    yield _write(_LEFT, top - 8, title)
+    for tick in ticks:
+        yield from _draw_tick(tick, bottom - tick * y_scale)
+    for number, (name, points) in enumerate(curves.items()):
+        places = [(_LEFT + x * x_scale, bottom - y * y_scale) for x, y in points]
+        yield from _draw_line(places, name, number, top - 8)
+        yield from (f'<circle cx="{x:.0f}" cy="{y:.0f}" r="3" fill="{_COLOURS[number]}"/>' for x, y in places)
+
+
+def _draw_tick(tick: int, y: float) -> Iterator[str]:
+    yield f'<path d="M{_LEFT} {y:.0f}H{_WIDTH - _MARGIN}" stroke="#d0d7de"/>'
+    yield _write(_LEFT - 6, y + 4, f"{tick:,}", "end")
+
+
+def _draw_line(places: Sequence[tuple[float, float]], name: str, number: int, name_y: float) -> Iterator[str]:
+    points = " ".join(f"{x:.0f},{y:.0f}" for x, y in places)
+    yield f'<polyline points="{points}" fill="none" stroke="{_COLOURS[number]}" stroke-width="2"/>'
+    yield _write(_WIDTH - _MARGIN - 90 * number, name_y, name, "end", _COLOURS[number])
 
 
 def _frame(parts: Sequence[str], height: int, font_px: int) -> str:
@@ -94,12 +137,10 @@ def _draw_panel(panel: Panel, bottom: int, step: float) -> Iterator[str]:
 
     yield _write(_LEFT, place(ticks[-1]) - 8, panel.title)
     for tick in ticks:
-        yield f'<path d="M{_LEFT} {place(tick):.0f}H{_WIDTH - _MARGIN}" stroke="#d0d7de"/>'
-        yield _write(_LEFT - 6, place(tick) + 4, f"{tick:,}", "end")
+        yield from _draw_tick(tick, place(tick))
     for number, (name, values) in reversed(list(enumerate(panel.lines.items()))):
-        points = " ".join(f"{_LEFT + at * step:.0f},{place(value):.0f}" for at, value in enumerate(values) if value)
-        yield f'<polyline points="{points}" fill="none" stroke="{_COLOURS[number]}" stroke-width="2"/>'
-        yield _write(_WIDTH - _MARGIN - 90 * number, place(ticks[-1]) - 8, name, "end", _COLOURS[number])
+        places = [(_LEFT + at * step, place(value)) for at, value in enumerate(values) if value]
+        yield from _draw_line(places, name, number, place(ticks[-1]) - 8)
 
 
 def _write(x: float, y: float, text: str, anchor: str = "", colour: str = "") -> str:

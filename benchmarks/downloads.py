@@ -7,10 +7,12 @@ renamed when it is complete.
 from __future__ import annotations
 
 import hashlib
+import io
 import os
 import shutil
 import subprocess
 import sys
+import tarfile
 from collections.abc import Callable
 from pathlib import Path
 
@@ -104,6 +106,16 @@ def build_go(source: Path) -> Path:
         CACHE.mkdir(parents=True, exist_ok=True)
         _call(source, "go", "build", "-o", str(program), ".")
     return program
+
+
+def extract_commit(commit: str, folder: Path) -> Path:
+    """Writes the server's code of a commit of this repository into the folder, compiles it, and returns the folder.
+    Raises CalledProcessError if there is no such commit."""
+    archive = subprocess.run(["git", "archive", commit, "cqs", "admin"], cwd=ROOT, check=True, stdout=subprocess.PIPE)
+    with tarfile.open(fileobj=io.BytesIO(archive.stdout)) as files:
+        files.extractall(folder, filter="data")
+    subprocess.run([sys.executable, "-m", "compileall", "-q", str(folder)], check=True)
+    return folder
 
 
 def _kept(name: str, fetch: Callable[[Path], None]) -> Path:

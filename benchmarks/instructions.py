@@ -25,7 +25,6 @@ from __future__ import annotations
 
 import argparse
 import http.client
-import io
 import itertools
 import json
 import pstats
@@ -36,7 +35,6 @@ import signal
 import socket
 import subprocess
 import sys
-import tarfile
 import tempfile
 import time
 import urllib.request
@@ -48,7 +46,7 @@ from typing import Any
 from urllib.parse import urlencode
 
 from benchmarks import proc
-from benchmarks.downloads import ROOT
+from benchmarks.downloads import ROOT, extract_commit
 from benchmarks.hot_path import KINDS, request_of
 from benchmarks.running import free_port, stop_on_signals
 from cqs.client.signer import Keys
@@ -307,14 +305,6 @@ def _wait_until_idle(server: subprocess.Popen[bytes]) -> None:
         time.sleep(1)
 
 
-def _extract(commit: str, folder: Path) -> Path:
-    archive = subprocess.run(["git", "archive", commit, "cqs", "admin"], cwd=ROOT, check=True, stdout=subprocess.PIPE)
-    with tarfile.open(fileobj=io.BytesIO(archive.stdout)) as files:
-        files.extractall(folder, filter="data")
-    subprocess.run([sys.executable, "-m", "compileall", "-q", str(folder)], check=True)
-    return folder
-
-
 def main() -> None:
     stop_on_signals()
     parser = argparse.ArgumentParser(
@@ -348,7 +338,7 @@ def main() -> None:
             flags = [*_declare_user(options.user, Path(temporary, "users.toml")), *flags]
         sources = {"this tree": ROOT}
         if options.against:
-            sources[options.against] = _extract(options.against, Path(temporary, "source"))
+            sources[options.against] = extract_commit(options.against, Path(temporary, "source"))
         print(f"Python {sys.version.split()[0]:<12}", *(f"{title:>9}" for title in (*STAGES, "in all")))
         rows = []
         for name, source in sources.items():

@@ -44,7 +44,7 @@ def main() -> None:
     """Measures each ring, and stores the tables."""
     stop_on_signals()
     parser = table.build_parser("paper", __doc__)
-    parser.add_argument("--messages", default="3000", help="of each row (default: 3000); 0 = one minute's")
+    parser.add_argument("--messages", default="10000", help="of each row (default: 10000); 0 = one minute's")
     parser.add_argument("--rings", nargs="+", type=int, choices=(1, 3), default=[1, 3], help="their numbers of nodes")
     parser.add_argument("--warm-up", type=float, default=40, help="seconds for each Cassandra node (default: 40)")
     options = parser.parse_args()

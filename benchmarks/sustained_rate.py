@@ -4,15 +4,17 @@
     python -m benchmarks.sustained_rate --against ../release    # a checkout, measured in turns; about four minutes
 
 A source tree has one node, one Redis server and a keyspace; the trees share one Cassandra node. Messages of 1 KiB are
-sent on schedule to ten queues with four consumers each. The rate is doubled until it is not sustained, and then
-bisected. Lone sends go to one queue, twenty a second; their figure is the median of the rounds' medians.
+sent on schedule to ten queues with four consumers each; a FIFO queue has 100 groups. The rate is doubled until it is
+not sustained, and then bisected. The µs are the CPU for a message at the highest rate.
+
+Lone sends go to one queue, twenty a second; their figure is the median of the rounds' medians.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from contextlib import AsyncExitStack, ExitStack
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from math import inf, sqrt
 from pathlib import Path
 from statistics import median
@@ -20,12 +22,14 @@ from statistics import median
 import uvloop
 
 from benchmarks import downloads, table
-from benchmarks.cluster_cost import deploy
+from benchmarks.cluster_cost import Deployment, deploy
 from benchmarks.fleet import say
 from benchmarks.running import stop_on_signals
+from benchmarks.scaling import Figures
 from benchmarks.scheduled_load import ScheduledLoad, Workload
 from deploy.cluster.ring import Ring, Tuning
 
+LOADS = {"standard": Workload(), "FIFO": Workload(groups=100)}
 FIRST_RATE = 300
 DELIVERED_MIN = 0.97
 """The share of a window's messages that counts as all, since the number under way varies."""
@@ -64,51 +68,73 @@ async def drain(load: ScheduledLoad) -> None:
     assert not outcome.missing, f"after {DRAIN_S_MAX} s: {outcome}"
 
 
-async def probe(name: str, load: ScheduledLoad, rate: float, seconds: float) -> bool:
-    """Returns whether the rate is sustained."""
+async def probe(name: str, deployment: Deployment, load: ScheduledLoad, rate: float, seconds: float) -> Figures | None:
+    """Returns the µs of CPU that each process takes for a message, or None if the rate is not sustained."""
     onset = await load.run(SETTLE_S, rate)
+    before = deployment.read_cpu_s()
     span = onset if onset.skipped else await load.run(seconds)
+    after = deployment.read_cpu_s()
     say(f"{name}, {span}")
     await drain(load)
-    return not (span.skipped or span.failed) and span.delivered >= DELIVERED_MIN * span.offered
+    if span.skipped or span.failed or span.delivered < DELIVERED_MIN * span.offered:
+        return None
+    return {f"{part} µs": 1e6 * (after[part] - before[part]) / span.delivered for part in after}
 
 
-async def measure_lone_sends(endpoints: Mapping[str, str]) -> dict[str, float]:
-    """Returns milliseconds, by tree."""
-    rounds: dict[str, list[float]] = {name: [] for name in endpoints}
-    for number in range(LONE_ROUNDS):
-        for name in reversed(rounds) if number % 2 else rounds:
-            async with ScheduledLoad([endpoints[name]], Workload(queues=1, consumers=1, connections=1)) as load:
-                rounds[name].append((await load.run(LONE_S, LONE_RATE)).find_send_ms(0.5))
-                await drain(load)
-    return {name: median(own) for name, own in rounds.items()}
-
-
-async def measure(endpoints: Mapping[str, str], warm_up_s: float, seconds: float) -> list[table.Row]:
-    """Returns a row for each tree, and for two also their ratio."""
-    searches = {name: Search() for name in endpoints}
+async def find_highest_rates(
+    deployments: Mapping[str, Deployment], workload: Workload, warm_up_s: float, seconds: float
+) -> dict[str, Figures]:
+    """Returns the highest rate that each tree sustains, with the CPU for a message at that rate. A tree that sustains
+    no rate is left out."""
+    searches = {name: Search() for name in deployments}
+    found: dict[str, Figures] = {}
     async with AsyncExitStack() as stack:
         loads = {
-            name: await stack.enter_async_context(ScheduledLoad([endpoint], Workload()))
-            for name, endpoint in endpoints.items()
+            name: await stack.enter_async_context(ScheduledLoad([deployment.endpoint], workload))
+            for name, deployment in deployments.items()
         }
         for load in loads.values():
             for rate in (FIRST_RATE / 3, FIRST_RATE):
                 await load.run(warm_up_s / len(loads) / 2, rate)
             await drain(load)
-        lone_ms = await measure_lone_sends(endpoints)
         for _ in range(PROBES_MAX):
             for name, search in searches.items():
                 if not search.is_done:
                     rate = search.choose_rate()
-                    search.note(rate, await probe(name, loads[name], rate, seconds))
-    rows: list[table.Row] = [
-        {"tree": name, "messages/s": round(search.sustained), "lone send ms": round(lone_ms[name], 2)}
-        for name, search in searches.items()
-    ]
-    if "other" in searches and searches["other"].sustained:
-        rates, lone = searches["own"].sustained / searches["other"].sustained, lone_ms["own"] / lone_ms["other"]
-        rows.append({"tree": "ratio", "messages/s": round(rates, 2), "lone send ms": round(lone, 2)})
+                    cpu_us = await probe(name, deployments[name], loads[name], rate, seconds)
+                    search.note(rate, cpu_us is not None)
+                    if cpu_us is not None:
+                        found[name] = {"messages/s": rate} | cpu_us
+    return found
+
+
+async def measure_lone_sends(endpoints: Mapping[str, str], workload: Workload) -> dict[str, float]:
+    """Returns milliseconds, by tree."""
+    rounds: dict[str, list[float]] = {name: [] for name in endpoints}
+    for number in range(LONE_ROUNDS):
+        for name in reversed(rounds) if number % 2 else rounds:
+            async with ScheduledLoad(
+                [endpoints[name]], replace(workload, queues=1, consumers=1, connections=1)
+            ) as load:
+                rounds[name].append((await load.run(LONE_S, LONE_RATE)).find_send_ms(0.5))
+                await drain(load)
+    return {name: median(own) for name, own in rounds.items()}
+
+
+async def measure(
+    deployments: Mapping[str, Deployment], load: str, warm_up_s: float, seconds: float
+) -> list[table.Row]:
+    """Returns a row for each tree, and for two also their ratio."""
+    found = await find_highest_rates(deployments, LOADS[load], warm_up_s, seconds)
+    lone_ms = await measure_lone_sends({name: deployments[name].endpoint for name in found}, LOADS[load])
+    rows: list[table.Row] = []
+    for name, figures in found.items():
+        rounded = {title: round(value) for title, value in figures.items()}
+        rows.append({"load": load, "tree": name, **rounded, "lone send ms": round(lone_ms[name], 2)})
+    if len(found) == 2:
+        ratios = {title: round(value / found["other"][title], 2) for title, value in found["own"].items()}
+        lone = round(lone_ms["own"] / lone_ms["other"], 2)
+        rows.append({"load": load, "tree": "ratio", **ratios, "lone send ms": lone})
     return rows
 
 
@@ -116,6 +142,7 @@ def main() -> None:
     stop_on_signals()
     parser = table.build_parser("sustained_rate", __doc__)
     parser.add_argument("--against", type=Path, metavar="FOLDER", help="a checkout to compare with")
+    parser.add_argument("--loads", nargs="+", choices=LOADS, default=["standard"], help="default: standard")
     parser.add_argument("--seconds", type=float, default=6.0, help="of a window (default: %(default)s)")
     parser.add_argument("--warm-up", type=float, default=50.0, help="seconds of it (default: %(default)s)")
     options = parser.parse_args()
@@ -125,8 +152,11 @@ def main() -> None:
         parser.error(f"{options.against} is no checkout of CQS")
     trees = {"own": downloads.ROOT} | ({"other": options.against} if options.against else {})
     with Ring(tuning=Tuning(heap_min="2g", heap_max="2g")) as ring, ExitStack() as stack:
-        endpoints = {name: stack.enter_context(deploy(ring, name, tree)).endpoint for name, tree in trees.items()}
-        rows = uvloop.run(measure(endpoints, options.warm_up, options.seconds))
+        deployments = {name: stack.enter_context(deploy(ring, name, tree)) for name, tree in trees.items()}
+        warm_up_s = options.warm_up / len(options.loads)
+        rows = [
+            row for load in options.loads for row in uvloop.run(measure(deployments, load, warm_up_s, options.seconds))
+        ]
     table.save(parser, rows)
 
 

@@ -1,0 +1,111 @@
+"""The messages a second that a cluster delivers while it is offered up to four times as many as it can carry.
+
+    python -m benchmarks.offered_rate --against e4c2cfa9    # a commit, measured in turns; about ten minutes
+
+The cluster and the load are those of `benchmarks.sustained_rate`, which first finds the rate that this tree carries.
+Each curve then has a new node, Redis server and keyspace, and raises the rate in steps. It is measured with all servers
+healthy, with a Cassandra that gets a tenth of a core, and with Redis killed. A send that finds 1,000 others under way
+counts as offered, and is left out.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import sys
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import uvloop
+
+from benchmarks import downloads, table
+from benchmarks.cluster_cost import Deployment, deploy
+from benchmarks.fleet import say
+from benchmarks.running import stop_on_signals
+from benchmarks.scheduled_load import ScheduledLoad, Span, Workload
+from benchmarks.sustained_rate import FIRST_RATE, SETTLE_S, find_highest_rates
+from benchmarks.throttle import throttled
+from deploy.cluster.ring import Ring, Tuning
+
+STEPS = (1 / 16, 1 / 8, 1 / 4, 1 / 2, 1, 2, 4)
+"""The offered rates, as multiples of the rate that this tree carries."""
+SLOW_CORES = 0.1
+USUAL_S = 3
+"""How long the load runs before the fault."""
+Fault = Callable[[Deployment], AbstractContextManager[None]]
+
+
+@contextmanager
+def kill_redis(deployment: Deployment) -> Iterator[None]:
+    os.kill(deployment.pids["Redis"], signal.SIGKILL)
+    yield
+
+
+FAULTS: dict[str, Fault] = {
+    "healthy": lambda _: nullcontext(),
+    "slow Cassandra": lambda deployment: throttled([deployment.pids["Cassandra"]], SLOW_CORES),
+    "no Redis": kill_redis,
+}
+
+
+async def raise_rate(deployment: Deployment, fault: Fault, carried: float, seconds: float) -> list[Span]:
+    """Returns what happens at each of STEPS. The backlog of a step stays for the next."""
+    spans = []
+    async with ScheduledLoad([deployment.endpoint], Workload()) as load:
+        await load.run(USUAL_S, FIRST_RATE)
+        with fault(deployment):
+            for step in STEPS:
+                await load.run(SETTLE_S, step * carried)
+                spans.append(await load.run(seconds))
+                say(str(spans[-1]))
+    return spans
+
+
+def measure(ring: Ring, trees: Mapping[str, Path], warm_up_s: float, seconds: float) -> Iterator[table.Row]:
+    """Yields a row for each state of the cluster, tree and step. `trees` are by version, and this one is the first."""
+    with deploy(ring, "search", downloads.ROOT) as deployment:
+        found = uvloop.run(find_highest_rates({"own": deployment}, Workload(), warm_up_s, seconds))
+    carried = found["own"]["messages/s"]
+    for state, fault in FAULTS.items():
+        for number, (version, tree) in enumerate(trees.items()):
+            say(f"{state}, {version}:")
+            with deploy(ring, f"{state.replace(' ', '_').lower()}_{number}", tree) as deployment:
+                spans = uvloop.run(raise_rate(deployment, fault, carried, seconds))
+            for step, span in zip(STEPS, spans, strict=True):
+                counts = {"offered": span.offered, "sent": span.sent, "delivered": span.delivered}
+                rates = {f"{name}/s": round(count / span.seconds) for name, count in counts.items()}
+                yield {"state": state, "version": version, "step": step, **rates, "failed calls": span.failed}
+
+
+def read_version(tree: Path) -> str:
+    command = [sys.executable, "-c", "import cqs; print(cqs.__version__)"]
+    return subprocess.check_output(command, cwd=tree, text=True).strip()
+
+
+def main() -> None:
+    stop_on_signals()
+    parser = table.build_parser("offered_rate", __doc__)
+    parser.add_argument("--against", metavar="COMMIT", help="a commit to compare with")
+    parser.add_argument("--seconds", type=float, default=6.0, help="of a step (default: %(default)s)")
+    parser.add_argument("--warm-up", type=float, default=50.0, help="seconds of it (default: %(default)s)")
+    options = parser.parse_args()
+    if min(options.seconds, options.warm_up) <= 0:
+        parser.error("give seconds and a warm-up above 0")
+    with TemporaryDirectory() as folder:
+        trees = {read_version(downloads.ROOT): downloads.ROOT}
+        if options.against:
+            try:
+                version = read_version(downloads.extract_commit(options.against, Path(folder)))
+            except subprocess.CalledProcessError:
+                parser.error(f"{options.against} is no commit of CQS in this repository")
+            trees[options.against if version in trees else version] = Path(folder)
+        with Ring(tuning=Tuning(heap_min="2g", heap_max="2g")) as ring:
+            rows = list(measure(ring, trees, options.warm_up, options.seconds))
+    table.save(parser, rows)
+
+
+if __name__ == "__main__":
+    main()
