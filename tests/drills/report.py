@@ -200,12 +200,14 @@ def page(rows: list[Row]) -> str:
 
 
 def _describe_runs(rows: list[Row]) -> str:
-    """The rows are all of one version."""
+    """Says how the figures were measured, and how many drills they leave out. The rows are all of one version."""
     if not rows:
         return "No drill has run with this version yet."
     processors, long = " and ".join(sorted({row.processor for row in rows})), sum(row.is_long for row in rows)
-    length = f"{long} in the long version" if long else "in the short version"
-    return f"CQS {rows[0].version} ran {len(rows)} of the {len(DRILLS)} drills, {length}, on {processors}."
+    length = {0: "short runs", len(rows): "long runs"}.get(long, f"{long} long and {len(rows) - long} short runs")
+    method = f"The figures come from {length} of CQS {rows[0].version} on {processors}."
+    missing = len(DRILLS) - len(rows)
+    return f"{method} They leave out {missing} of the {len(DRILLS)} drills." if missing else method
 
 
 def _cells(row: Row) -> str:

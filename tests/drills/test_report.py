@@ -86,9 +86,21 @@ def test_rows_that_are_kept_at_once_all_reach_the_manual(tmp_path: Path) -> None
     with ThreadPoolExecutor(len(rows)) as threads:
         list(threads.map(keep, rows, [tmp_path] * len(rows)))
 
-    said = f"CQS {cqs.__version__} ran 8 of the {len(DRILLS)} drills, in the short version, on Z0 and Z1."
+    said = f"short runs of CQS {cqs.__version__} on Z0 and Z1. They leave out {len(DRILLS) - 8} of the {len(DRILLS)}"
     assert read_rows(tmp_path) == rows
     assert said in (tmp_path / MANUAL.name).read_text()
+
+
+@pytest.mark.parametrize(("long", "length"), [
+    (0, "short"), (2, f"2 long and {len(DRILLS) - 2} short"), (len(DRILLS), "long"),
+])  # fmt: skip
+def test_figures_of_all_drills_say_only_how_they_were_measured(long: int, length: str) -> None:
+    rows = [
+        dataclasses.replace(ROW, name=drill.name, processor="Z", is_long=at < long) for at, drill in enumerate(DRILLS)
+    ]
+
+    said = f"\nThe figures come from {length} runs of CQS {cqs.__version__} on Z.\n"
+    assert said in insert_totals(MANUAL.read_text(), rows)
 
 
 @pytest.mark.parametrize(("change", "problem"), [
