@@ -210,7 +210,10 @@ SHARD_GAUGES: dict[str, Metric] = {
 }
 """The gauges of a sharded queue, by the field of `Scale` that feeds them."""
 QUEUE_DEAD_LETTER = _depth("dead_letter_queue", "1 for queues that are the dead-letter queue of another queue.")
-QUEUE_PAUSED = _depth("queue_paused", "1 while the queue is paused; also for 20 backlogs beyond queue_series.")
+QUEUE_PAUSED = _depth(
+    "queue_paused",
+    "1 while the queue is paused. If queue_series is used up, 20 more paused queues still get this series.",
+)
 QUEUE_STALLED = _declare(
     "cqs_stalled_seconds",
     Kind.GAUGE,
@@ -221,8 +224,8 @@ QUEUE_STALLED = _declare(
 QUEUE_FAILING = _declare(
     "cqs_messages_failing",
     Kind.GAUGE,
-    "Messages, or FIFO groups, that keep failing in this node's sample "
-    "(only queues that have any, also 20 beyond queue_series).",
+    "Messages, or FIFO groups, that keep failing in this node's sample (only queues that have any). "
+    "If queue_series is used up, 20 more queues still get this series.",
     labels=QUEUE_LABELS,
 )
 QUEUE_DAMAGED = _declare(
