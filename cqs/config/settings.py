@@ -406,7 +406,7 @@ class Security:
         False,
         values.switch(),
         "Encrypt the bodies and attributes of new messages in the store, its backups and Redis. If the master key is "
-        "lost, the messages are gone. Once it has been on, the store needs that key, and older versions refuse it.",
+        "lost, the messages are gone. Once it has been on, the store needs that key.",
     )
     is_allow_plain_messages: bool = setting(
         False,

@@ -2,9 +2,9 @@
 
     pytest tests/drills/test_delivery.py -s -k "TestCluster and flood"
 
-They compare rates within one run, and `-s` shows those for every five seconds. The drills of a class share their
-servers, so a collapse in one may fail the next. A throttle is a share of the CPU that the store has just taken for the
-same load.
+Clients make three attempts, as the SDKs do. The drills compare rates within one run, and `-s` shows those for every
+five seconds. The drills of a class share their servers, so a collapse in one may fail the next. A throttle is a share
+of the CPU that the store has just taken for the same load.
 """
 
 from __future__ import annotations

@@ -1,5 +1,6 @@
 """An application with boto3's three attempts sees no error and no loss through the faults of a pair behind a load
-balancer. The faults follow each other under one light load, which is judged as in any drill."""
+balancer. The faults follow each other, since each may cost a call one attempt. They share one light load, which is
+judged as in any drill."""
 
 from __future__ import annotations
 

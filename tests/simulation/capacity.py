@@ -6,7 +6,7 @@
                                             retries and breaker
 
 A call is sent as statements of the kind that the Cassandra store would use, so that the session schedules it alike. In
-place of its values, a statement carries the call's effect on the replica.
+place of its values, a statement carries the call's effect on the replica. A write that times out still takes effect.
 """
 
 from __future__ import annotations

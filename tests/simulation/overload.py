@@ -2,6 +2,15 @@
 requests. Senders that wait for each answer would back off by themselves, and hide a collapse.
 
     WARM_S ── SLOW_S at a low rate ── RECOVERY_S ── AFTER_S at the full rate ── calm: all is delivered ── checks
+
+These shares are delivered while the store is slow. test_overload.py disables the mechanisms.
+
+                                                       RATE   standard   FIFO
+    all mechanisms                                      110       99 %   95 %
+    batches cut by the clock, short rows, no window     110       14 %    5 %
+    the same, and no shared reads of marks and queues   110        7 %    4 %
+    all mechanisms                                       50       94 %   86 %
+    no shared reads of marks and queues                  50       59 %   57 %
 """
 
 from __future__ import annotations

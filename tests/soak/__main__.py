@@ -1,5 +1,6 @@
 """`make soak`: a long mixed load with faults on a real cluster, judged as a drill and audited by Spark.
 Cassandra has stock thresholds, guardrails and a role for one keyspace, and must log no warning about our statements.
+The soak also fails if a node exits, a queue stalls for 90 s, or Cassandra's reads end at over twice their first rate.
 
 python -m tests.soak --minutes 5 --plot build/soak.svg
 python -m tests.soak -- --redis-memory 64MB          what follows -- goes to each `cqs serve`

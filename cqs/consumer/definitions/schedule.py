@@ -1,5 +1,6 @@
 """Computes when a periodic task is due. Each time that matches its cron expression is called a tick. Changes of
-daylight saving time follow Debian's cron."""
+daylight saving time follow Debian's cron: a fixed time of day that is repeated ticks once, and one that is skipped
+ticks as the clocks change. If the hour or minute begins with `*`, every match that the clocks show is a tick."""
 
 from __future__ import annotations
 

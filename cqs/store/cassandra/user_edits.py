@@ -12,6 +12,10 @@ Only a creation writes the cell `owner`, and a row without it counts as deleted:
     dc1  deletes the row ──────────────┐
     dc2  logs out: writes definition ──┴──► no owner: still deleted
 
+Of two users with one name, the one that was created later stays, and is disabled if either was. A user that ends up
+with a policy loses its password, and becomes `read_only` if it was an administrator. One that has moved to another
+account may lose its password.
+
 Older versions know only the user's row. What they write has no list, and counts as having seen every edit.
 """
 
