@@ -3,15 +3,19 @@ leave unset. Otherwise a job runs on this machine, with few resources."""
 
 from __future__ import annotations
 
+import atexit
 import hashlib
 import logging
 import os
+import shutil
 import signal
 import sys
+import tempfile
 import threading
 import warnings
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -38,6 +42,8 @@ NO_CONNECT = (
     "spark.api.mode=connect, and reach a cluster with --master or `cqs audit bundle`."
 )
 _SILENCE_S_MAX = 2.0
+_SOCKETS_PARENT_BYTES_MAX = 48
+"""Spark refuses a folder for sockets whose path has over 61 characters."""
 JAVA_OPTIONS = "spark.driver.extraJavaOptions"
 _SILENT = "-Xlog:cds*=off"
 REQUIRED = {"spark.sql.constraintPropagation.enabled": "false", "spark.sql.parquet.columnarReaderBatchSize": "128"}
@@ -216,6 +222,7 @@ def start_session(
     if not is_submitted() and master.startswith("local"):  # Other machines must reach the driver of a cluster.
         os.environ.setdefault("SPARK_LOCAL_IP", "127.0.0.1")
         builder = builder.config("spark.driver.host", "127.0.0.1").config("spark.driver.bindAddress", "127.0.0.1")
+        wanted = _prepare_unix_sockets() | wanted
     if not is_submitted():
         builder = (
             builder.master(master)
@@ -235,6 +242,26 @@ def start_session(
     started = builder.getOrCreate()
     started.sparkContext.setLogLevel("ERROR")
     return started
+
+
+@cache
+def _prepare_unix_sockets() -> dict[str, str]:
+    """Returns the settings with which Spark 4.1 and later reach their Python workers through Unix sockets. Those are
+    not authenticated, so they get a private folder, which is removed at the exit.
+
+    Over TCP, a task that streams in both directions can hang for ever on Linux:
+
+        JVM                                       worker
+        ───                                       ──────
+        writes until the worker's buffer overflows
+        its buffer is full too                    waits to write its results
+        reads them, and announces room ─────────► the kernel drops that, since it is beyond the closed window
+        waits for the rest of the results         still waits to write them
+    """
+    is_short = len(os.fsencode(tempfile.gettempdir())) <= _SOCKETS_PARENT_BYTES_MAX
+    folder = tempfile.mkdtemp(prefix="cqs-", dir=None if is_short else "/tmp")
+    atexit.register(shutil.rmtree, folder, ignore_errors=True)
+    return {"spark.python.unix.domain.socket.enabled": "true", "spark.python.unix.domain.socket.dir": folder}
 
 
 def write_archive_option(path: Path) -> str:
