@@ -30,7 +30,7 @@ from benchmarks.sustained_rate import FIRST_RATE, SETTLE_S, find_highest_rates
 from benchmarks.throttle import throttled
 from deploy.cluster.ring import Ring, Tuning
 
-STEPS = (1 / 16, 1 / 8, 1 / 4, 1 / 2, 1, 2, 4)
+STEPS = (1 / 32, 1 / 16, 1 / 8, 1 / 4, 1 / 2, 1, 2, 4)
 """The offered rates, as multiples of the rate that this tree carries."""
 SLOW_CORES = 0.1
 USUAL_S = 3

@@ -32,7 +32,10 @@ from deploy.cluster.ring import Ring, Tuning
 LOADS = {"standard": Workload(), "FIFO": Workload(groups=100)}
 FIRST_RATE = 300
 DELIVERED_MIN = 0.97
-"""The share of a window's messages that counts as all, since the number under way varies."""
+"""The share of a window's messages that counts as all, since the number under way varies, and a short pause of the JVM
+makes the load skip some sends."""
+SENT_MIN = 0.75
+"""A rate of which less is sent in its first seconds gets no window."""
 RESOLUTION = 1.1
 PROBES_MAX = 10
 SETTLE_S, DRAIN_S_MAX = 2, 90
@@ -72,11 +75,11 @@ async def probe(name: str, deployment: Deployment, load: ScheduledLoad, rate: fl
     """Returns the µs of CPU that each process takes for a message, or None if the rate is not sustained."""
     onset = await load.run(SETTLE_S, rate)
     before = deployment.read_cpu_s()
-    span = onset if onset.skipped else await load.run(seconds)
+    span = onset if onset.sent < SENT_MIN * onset.offered else await load.run(seconds)
     after = deployment.read_cpu_s()
     say(f"{name}, {span}")
     await drain(load)
-    if span.skipped or span.failed or span.delivered < DELIVERED_MIN * span.offered:
+    if span.failed or span.delivered < DELIVERED_MIN * span.offered:
         return None
     return {f"{part} µs": 1e6 * (after[part] - before[part]) / span.delivered for part in after}
 
