@@ -64,15 +64,24 @@ async def raise_rate(deployment: Deployment, fault: Fault, carried: float, secon
     return spans
 
 
+@contextmanager
+def deploy_anew(ring: Ring, name: str, tree: Path) -> Iterator[Deployment]:
+    """Deploys the tree, and drops its keyspace afterwards. Otherwise a slow Cassandra would spend its CPU on flushing
+    and compacting the flood of the curve before."""
+    with deploy(ring, name, tree) as deployment:
+        yield deployment
+    ring.administer(f"DROP KEYSPACE {name}")
+
+
 def measure(ring: Ring, trees: Mapping[str, Path], warm_up_s: float, seconds: float) -> Iterator[table.Row]:
     """Yields a row for each state of the cluster, tree and step. `trees` are by version, and this one is the first."""
-    with deploy(ring, "search", downloads.ROOT) as deployment:
+    with deploy_anew(ring, "search", downloads.ROOT) as deployment:
         found = uvloop.run(find_highest_rates({"own": deployment}, Workload(), warm_up_s, seconds))
     carried = found["own"]["messages/s"]
     for state, fault in FAULTS.items():
         for number, (version, tree) in enumerate(trees.items()):
             say(f"{state}, {version}:")
-            with deploy(ring, f"{state.replace(' ', '_').lower()}_{number}", tree) as deployment:
+            with deploy_anew(ring, f"{state.replace(' ', '_').lower()}_{number}", tree) as deployment:
                 spans = uvloop.run(raise_rate(deployment, fault, carried, seconds))
             for step, span in zip(STEPS, spans, strict=True):
                 counts = {"offered": span.offered, "sent": span.sent, "delivered": span.delivered}
