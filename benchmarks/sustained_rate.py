@@ -31,6 +31,8 @@ from deploy.cluster.ring import Ring, Tuning
 
 LOADS = {"standard": Workload(), "FIFO": Workload(groups=100)}
 FIRST_RATE = 300
+WARM_UP_RATES = (300, 1_200, 4_800)
+"""Large batches take other code in Cassandra, and a probe that meets its compilation fails at half the true rate."""
 DELIVERED_MIN = 0.97
 """The share of a window's messages that counts as all, since the number under way varies, and a short pause of the JVM
 makes the load skip some sends."""
@@ -97,8 +99,8 @@ async def find_highest_rates(
             for name, deployment in deployments.items()
         }
         for load in loads.values():
-            for rate in (FIRST_RATE / 3, FIRST_RATE):
-                await load.run(warm_up_s / len(loads) / 2, rate)
+            for rate in WARM_UP_RATES:
+                await load.run(warm_up_s / len(loads) / len(WARM_UP_RATES), rate)
             await drain(load)
         for _ in range(PROBES_MAX):
             for name, search in searches.items():
@@ -147,7 +149,7 @@ def main() -> None:
     parser.add_argument("--against", type=Path, metavar="FOLDER", help="a checkout to compare with")
     parser.add_argument("--loads", nargs="+", choices=LOADS, default=["standard"], help="default: standard")
     parser.add_argument("--seconds", type=float, default=6.0, help="of a window (default: %(default)s)")
-    parser.add_argument("--warm-up", type=float, default=50.0, help="seconds of it (default: %(default)s)")
+    parser.add_argument("--warm-up", type=float, default=50.0, help="seconds for each load (default: %(default)s)")
     options = parser.parse_args()
     if min(options.seconds, options.warm_up) <= 0:
         parser.error("give seconds and a warm-up above 0")
@@ -156,9 +158,10 @@ def main() -> None:
     trees = {"own": downloads.ROOT} | ({"other": options.against} if options.against else {})
     with Ring(tuning=Tuning(heap_min="2g", heap_max="2g")) as ring, ExitStack() as stack:
         deployments = {name: stack.enter_context(deploy(ring, name, tree)) for name, tree in trees.items()}
-        warm_up_s = options.warm_up / len(options.loads)
         rows = [
-            row for load in options.loads for row in uvloop.run(measure(deployments, load, warm_up_s, options.seconds))
+            row
+            for load in options.loads
+            for row in uvloop.run(measure(deployments, load, options.warm_up, options.seconds))
         ]
     table.save(parser, rows)
 
