@@ -81,7 +81,7 @@ def _draw_curves(title: str, curves: Curves, bottom: int, x_scale: float) -> Ite
     yield _write(_LEFT, top - 8, title)
     for tick in ticks:
         yield from _draw_tick(tick, bottom - tick * y_scale)
-    for number, (name, points) in enumerate(curves.items()):
+    for number, (name, points) in reversed(list(enumerate(curves.items()))):
         places = [(_LEFT + x * x_scale, bottom - y * y_scale) for x, y in points]
         yield from _draw_line(places, name, number, top - 8)
         yield from (f'<circle cx="{x:.0f}" cy="{y:.0f}" r="3" fill="{_COLOURS[number]}"/>' for x, y in places)

@@ -19,7 +19,8 @@ def list_rows(run: Run, against: str = DEFAULT_AGAINST, *, has_figures: bool = T
         first = next(iter(found.values()))
         metric = leading_metric(first)
         title = SCENARIOS[scenario].title if scenario in SCENARIOS else first.title
-        row: Row = {"load": title + ("" if metric.more_is_better else f": {metric.name} in {metric.unit}")}
+        measure = f"{metric.name} in {metric.unit}" if has_figures else f"{metric.name} latency, lower is better"
+        row: Row = {"load": title if metric.more_is_better else f"{title}: {measure}"}
         for server in sorted(run.servers, key=lambda name: name != against):
             name, cell = NAMES.get(server, server), found.get(server)
             figure, ratio = (_format_figure(cell), _format_ratio(cell)) if cell else ("", "")

@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from benchmarks import chart, comparison, downloads, excerpts, papers_section, results, table
+from benchmarks import chart, comparison, downloads, excerpts, offered_section, papers_section, results, table
 from benchmarks.figures import DEFAULT_AGAINST, format_number, median_memory
 from benchmarks.markdown import cite, format_rows
 from benchmarks.results import Run
 
 PAGE = downloads.ROOT / "docs/design/benchmarks.md"
 CHART = downloads.ROOT / "docs/images/core.svg"
+OFFERED_CHART = downloads.ROOT / "docs/images/offered.svg"
 
 _TEXT = """\
 # Benchmarks
@@ -52,10 +53,23 @@ with its replica, or RabbitMQ.
 
 ## Cluster
 
-One API node uses one Redis server and one Cassandra node. The µs columns are CPU time per message. The cluster's guide
-describes the loads, and [sizes a cluster](../guides/cluster.md#size) from them.
+One API node uses one Redis server and one Cassandra node. In the first table, callers send, receive and delete without
+a pause. `thin` has ten queues and 40 callers. The others have one queue, with 128 callers (`busy`), 32 that use batches
+of ten, or 40 (`FIFO`). The µs columns are CPU time per message.
 
 {cluster_cost}
+
+Next, single sends go to ten queues on schedule, and 40 consumers receive and delete up to ten messages at once. This is
+the highest rate without a growing backlog, from which the guide [sizes a cluster](../guides/cluster.md#size).
+
+{sustained_rate}
+
+Another run finds that rate anew, and raises the load in steps to four times as much, with at most 1,000 sends under
+way. The slow Cassandra gets a tenth of a core.
+
+![Delivered against offered messages a second](../images/offered.svg)
+
+{offered_rate}
 
 ## The papers
 
@@ -64,16 +78,19 @@ programs.
 
 {claims}
 
-This is the CQS paper's table with one Cassandra node, and the paper's figures in brackets.
+This is the CQS paper's table with two API nodes, and the paper's figures in brackets.
 
 {cqs_table}
+
+As in the EQS paper, a topic copies messages of 5 kB to twenty queues.
+
+{topics}
 
 ## Endurance
 
 Clients send, receive and delete 64 bytes in batches of ten, as fast as they can, while the servers are
-[killed](testing.md#the-audit) in turn. Three Cassandra nodes on two cores would need hours for the paper's six million,
-so they get fewer. Losses and duplicates are the clients' count. Spark also counts a duplicate if a kill has cut off the
-answer to a receive.
+[killed](testing.md#the-audit) in turn. The nodes have default settings, besides a full journal in files of 30 s. Losses
+and duplicates are the clients' count. Spark also counts a duplicate if a kill has cut off the answer to a receive.
 
 {endurance}
 
@@ -101,10 +118,11 @@ method.
 def write(
     files: Sequence[Path] = (), page: Path = PAGE, against: str = DEFAULT_AGAINST, folder: Path = results.FOLDER
 ) -> None:
-    """Writes the page. With the manual's own, it also writes the chart and the figures on other pages."""
+    """Writes the page. With the manual's own, it also writes the charts and the figures on other pages."""
     page.write_text(render(files, against, folder))
     if page.resolve() == PAGE.resolve():
         CHART.write_text(render_chart())
+        OFFERED_CHART.write_text(offered_section.render_chart(folder))
         for other in excerpts.PAGES:
             other.write_text(excerpts.render(other, folder))
 
@@ -128,6 +146,9 @@ def render(files: Sequence[Path] = (), against: str = DEFAULT_AGAINST, folder: P
         comparisons="\n\n".join(compared),
         replicated=show("replicated", "server", "messages/s", "range", "pair ÷ this", "CQS µs", "store µs"),
         cluster_cost=show("cluster-cost", "load", "messages/s", "node µs", "Redis µs", "Cassandra µs"),
+        sustained_rate=show("sustained-rate", "load", "messages/s", "node µs", "Redis µs", "Cassandra µs"),
+        offered_rate=offered_section.render_table(folder),
+        topics=show("topics", "server", "delivery", "publishes/min", "deliveries/min", "CPU µs/delivery"),
         claims=papers_section.render_claims(folder),
         endurance=papers_section.render_endurance(folder),
         cqs_table=papers_section.render_cqs_table(folder),

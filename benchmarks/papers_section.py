@@ -7,16 +7,16 @@ from collections.abc import Callable
 from pathlib import Path
 from statistics import geometric_mean
 
-from benchmarks import results, table
+from benchmarks import table
 from benchmarks.markdown import cite, format_rows
 from benchmarks.table import Row
 from spark_jobs.workload import CQS_PAPER
 
+PAPER_PEAK = max(row.sent_per_s for row in CQS_PAPER.values())
 _ACTIONS = ("send", "receive", "delete")
 _ONE_NODE: Row = {"Cassandra nodes": 1}
 _ENDURANCE = {
     "Cassandra nodes": "Cassandra nodes",
-    "retry_dedup": "`retry_dedup`",
     "acknowledged": "messages",
     "messages/s": "messages a second",
     "node kills": "kills of API nodes",
@@ -32,9 +32,14 @@ _ENDURANCE = {
 """The titles of the figures that the page shows."""
 
 
-def _word_peak(rows: list[Row]) -> str:
-    peak = max(float(str(row["sent/s"]).split()[0].replace(",", "")) for row in _select(rows, _ONE_NODE))
-    return f"{peak:,.0f} with one Cassandra node"
+def word_peak(rows: list[Row]) -> str:
+    """Returns the highest rate of the run `paper` for each size of the ring."""
+
+    def find_peak(nodes: int) -> float:
+        own = _select(rows, {"Cassandra nodes": nodes})
+        return max(float(str(row["sent/s"]).split()[0].replace(",", "")) for row in own)
+
+    return f"{find_peak(1):,.0f} with one Cassandra node, {find_peak(3):,.0f} with three"
 
 
 def _word_latency(rows: list[Row]) -> str:
@@ -84,7 +89,7 @@ def _word_pushes(rows: list[Row]) -> str:
 
 
 _CLAIMS: list[tuple[str, str, str, Callable[[list[Row]], str]]] = [
-    ("CQS", f"{max(row.sent_per_s for row in CQS_PAPER.values())} messages/s", "paper", _word_peak),
+    ("CQS", f"{PAPER_PEAK} messages/s", "paper", word_peak),
     ("CQS", "a goal of 10 ms for a send/receive/delete", "paper", _word_latency),
     ("CQS", "loses one message in two million, duplicates two", "endurance", _word_losses),
     ("BDQS", "linear scaling to 70 nodes", "scaling", _word_scaling),
@@ -115,21 +120,18 @@ def render_claims(folder: Path) -> str:
 
 
 def render_cqs_table(folder: Path) -> str:
-    """Returns the table of the CQS paper for one Cassandra node."""
-    shown = ("goal a queue", "sent/s", "empty %", "avg ms", "median ms", "p95 ms", "max ms")
-    rows = [{title: row[title] for title in shown} for row in _select(table.load("paper", folder).rows, _ONE_NODE)]
+    """Returns the table of the CQS paper for each size of the ring."""
+    shown = ("Cassandra nodes", "goal a queue", "sent/s", "empty %", "avg ms", "median ms", "p95 ms", "max ms")
+    rows = [{title: row[title] for title in shown} for row in table.load("paper", folder).rows]
     return f"{format_rows(rows)}\n\n{cite([table.locate('paper', folder)])}"
 
 
 def render_endurance(folder: Path) -> str:
-    """Returns the table of the long runs with kills, which has a column for each."""
-    runs = {name: table.load(name, folder).rows[0] for name in results.ENDURED}
-    for run in runs.values():
-        run["messages/s"] = round(int(run["acknowledged"]) // int(run["load s"]), -1)
-    rows: list[Row] = [
-        {"": title, **{f"`{name}`": run[key] for name, run in runs.items()}} for key, title in _ENDURANCE.items()
-    ]
-    return f"{format_rows(rows)}\n\n{cite(table.locate(name, folder) for name in runs)}"
+    """Returns the table of the long run with kills."""
+    (run,) = table.load("endurance", folder).rows
+    run["messages/s"] = round(int(run["acknowledged"]) // int(run["load s"]), -1)
+    rows: list[Row] = [{"figure": title, "result": run[key]} for key, title in _ENDURANCE.items()]
+    return f"{format_rows(rows)}\n\n{cite([table.locate('endurance', folder)])}"
 
 
 def render_journal(folder: Path) -> str:

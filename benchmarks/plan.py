@@ -1,7 +1,7 @@
 """Named runs: `python -m benchmarks.plan [--only NAME …]`. By default, those that docs/design/benchmarks.md shows.
 
 A run that fails leaves its stored results as they were, and the next one starts. At the end, every page with figures is
-written anew. `endurance` and `endurance-ring` take over an hour together, and run only when they are named.
+written anew. `endurance` takes over half an hour, and runs only when it is named.
 
 Each run is one command with one file of raw results. `all` has all servers take turns. The other runs of servers are
 separate because not every server supports everything (moto would take hours, goaws has no FIFO), and because
@@ -24,6 +24,7 @@ from benchmarks import downloads, page, results
 from benchmarks.fleet import say
 from benchmarks.running import stop, stop_on_signals
 
+LAST_RELEASE = "e4c2cfa9"
 _SLOW_TO_FILL = ("--servers", "cqs", "--window", "2.5", "--repetitions", "3")
 PLAN: dict[str, tuple[str, ...]] = {
     "core": (
@@ -32,7 +33,9 @@ PLAN: dict[str, tuple[str, ...]] = {
     ),
     "replicated": ("benchmarks.replicated", "--servers", "pair", "sqlite", "pgmq", "rabbitmq", "rabbitmq-prefetch"),
     "cluster-cost": ("benchmarks.cluster_cost", "--seconds", "4"),
-    "paper": ("benchmarks.paper", "--rings", "1"),
+    "sustained-rate": ("benchmarks.sustained_rate", "--loads", "standard", "FIFO"),
+    "offered-rate": ("benchmarks.offered_rate", "--against", LAST_RELEASE),
+    "paper": ("benchmarks.paper",),
     "scaling": ("benchmarks.scaling", "--loads", "32 queues"),
     "pools-pickup": (
         *("benchmarks.pools.pickup", "--loads", "Pareto"),
@@ -42,7 +45,7 @@ PLAN: dict[str, tuple[str, ...]] = {
     "topics": ("benchmarks.topics", "--servers", "cqs,cqs-redis-cassandra", "--rounds", "0"),
     "zero-hop": ("benchmarks.zero_hop", "--threads", "1"),
     "journal-sqlite": ("benchmarks.journal", "--starts", "2", "--rounds", "20"),
-    "endurance": ("benchmarks.endurance", "--cassandra-nodes", "1"),
+    "endurance": ("benchmarks.endurance",),
     "endurance-ring": (
         *("benchmarks.endurance", "--messages", "500000", "--kills", "4"),
         *("--folder", "build/endurance-ring"),
@@ -76,6 +79,8 @@ TRIALS = {
     "core": ("--repetitions", "1", "--window", "0.5", "--jvm-warm", "3"),
     "replicated": ("--rounds", "1", "--seconds", "1"),
     "cluster-cost": ("--rounds", "1", "--seconds", "2", "--warm-up", "8"),
+    "sustained-rate": ("--seconds", "1", "--warm-up", "8"),
+    "offered-rate": ("--seconds", "1", "--warm-up", "8"),
     "paper": ("--messages", "100", "--warm-up", "3"),
     "scaling": ("--rounds", "1", "--seconds", "10"),
     "pools-pickup": ("--seconds", "3"),

@@ -14,11 +14,11 @@ import msgspec
 import cqs
 
 FOLDER = Path(__file__).parent / "results"
-ENDURED = ("endurance", "endurance-ring")
+ENDURED = ("endurance",)
 """The long runs with kills."""
 PUBLISHED = (
-    *("core", "replicated", "cluster-cost", "paper", "scaling", "pools-pickup", "shards-ramp", "topics", "zero-hop"),
-    *("journal-sqlite", *ENDURED),
+    *("core", "replicated", "cluster-cost", "sustained-rate", "offered-rate", "paper", "scaling", "pools-pickup"),
+    *("shards-ramp", "topics", "zero-hop", "journal-sqlite", *ENDURED),
 )
 """The results that the manual shows, by their file's name."""
 DIRTY = "-dirty"

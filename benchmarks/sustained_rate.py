@@ -31,7 +31,7 @@ from deploy.cluster.ring import Ring, Tuning
 
 LOADS = {"standard": Workload(), "FIFO": Workload(groups=100)}
 FIRST_RATE = 300
-WARM_UP_RATES = (300, 1_200, 4_800)
+WARM_UP_RATES = (300.0, 1_200.0, 4_800.0)
 """Large batches take other code in Cassandra, and a probe that meets its compilation fails at half the true rate."""
 DELIVERED_MIN = 0.97
 """The share of a window's messages that counts as all, since the number under way varies, and a short pause of the JVM

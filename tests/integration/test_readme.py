@@ -39,7 +39,8 @@ def test_make_targets_of_the_pages_exist() -> None:
     targets = set(re.findall(r"^([a-z0-9-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE))
     named = {page: set(re.findall(r"(?:^|`)make ([a-z0-9-]+)", page.read_text(), re.MULTILINE)) for page in _PAGES}
 
-    assert {"run", "test", "test-all"} <= named[ROOT / "README.md"]
+    assert {"run", "test"} <= named[ROOT / "README.md"]
+    assert {"check", "test-slow", "test-all"} <= named[ROOT / "CONTRIBUTING.md"]
     assert {page.name: names - targets for page, names in named.items() if names - targets} == {}
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from benchmarks import excerpts, markdown, page, papers_section, plan, results, table
+from benchmarks import excerpts, markdown, offered_section, page, papers_section, plan, results, table
 from benchmarks.pools import pickup
 
 ADVICE = "run `python -m benchmarks.report`"
@@ -16,8 +16,23 @@ def test_page_is_current():
     assert page.PAGE.read_text() == page.render(), ADVICE
 
 
-def test_chart_is_current():
+def test_charts_are_current():
     assert page.CHART.read_text() == page.render_chart(), ADVICE
+    assert page.OFFERED_CHART.read_text() == offered_section.render_chart(), ADVICE
+
+
+def test_the_table_of_offered_rates_shows_a_collapse(tmp_path):
+    steps = {"new": (100, 200, 190), "old": (100, 150, 0)}
+    rows = [
+        {"state": "healthy", "version": version, "offered/s": 100 * 2**step, "delivered/s": rate}
+        for version, rates in steps.items()
+        for step, rate in enumerate(rates)
+    ]
+    stored = {"command": "", "machine": {}, "load_average": 0, "rows": rows}
+    (tmp_path / "offered-rate.json").write_text(json.dumps(stored))
+
+    assert "|healthy|200|190|150|0|" in offered_section.render_table(tmp_path)
+    assert offered_section.render_chart(tmp_path).count("<circle") == 6
 
 
 @pytest.mark.parametrize("path", excerpts.PAGES, ids=lambda path: path.name)
