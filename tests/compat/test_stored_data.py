@@ -21,8 +21,8 @@ from tests.compat.stored_suite import Opened, StoredSample, copy_release, restri
 from tests.support.needs import needs
 from tests.support.redis_server import RedisProcess
 
-MARKS = {"714d6e9b": pytest.mark.extended}
-"""That commit of 0.7.0 stores the same formats as the released one."""
+MARKS = dict.fromkeys(["714d6e9b", "d1d58268"], pytest.mark.extended)
+"""That commit of 0.7.0 stores the same formats as the released one, and 0.9.0 has the database of 0.8.0."""
 RELEASES = [pytest.param(name, marks=MARKS.get(name, ())) for name in record.list_releases()]
 BACKED_UP = [pytest.param(path.stem, marks=MARKS.get(path.stem, ())) for path in sorted(record.BACKUPS.glob("*.db"))]
 
