@@ -1,8 +1,9 @@
 """A data directory and a PostgreSQL schema with the recent sends by which retries are recognized.
 
-    python -m tests.compat.retry_sample NAME
+    python -m tests.compat.retry_sample NAME [--ruby]
 
-records them in retries/NAME. Never record a released one again.
+records them in retries/NAME. Never record a released one again. With --ruby it records only a data directory, with the
+calls of an SDK for Ruby that counts its attempts from 0. Those have keys of their own.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ import json
 import sys
 import tempfile
 import time
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -36,9 +38,11 @@ _CALLS = [
 MESSAGES = 8 * len(QUEUES)
 
 
-def attempt(server: Server, number: int) -> dict[str, Any]:
+def attempt(server: Server, number: int, *, is_ruby: bool = False) -> dict[str, Any]:
     """Makes one attempt at each call, and returns the answers by queue. The calls differ only in their content."""
     headers = {"amz-sdk-invocation-id": "constant", "amz-sdk-request": f"attempt={number}; max=9"}
+    if is_ruby:
+        headers |= {"amz-sdk-request": f"attempt={number - 1}; max=9", "User-Agent": "aws-sdk-ruby3/3.200.0"}
     answers: dict[str, Any] = {name: [] for name in QUEUES}
     for name in QUEUES:
         for action, members in _CALLS:
@@ -61,16 +65,16 @@ def drain(server: Server) -> int:
     return count
 
 
-def write_retries(server: Server) -> dict[str, Any]:
+def write_retries(server: Server, *, is_ruby: bool = False) -> dict[str, Any]:
     for name, tags in QUEUES.items():
         server.call("CreateQueue", QueueName=name, tags=tags)
-    answers = attempt(server, 1)
+    answers = attempt(server, 1, is_ruby=is_ruby)
     assert drain(server) == MESSAGES
-    return {"answers": answers}
+    return {"answers": answers, "is_ruby": is_ruby}
 
 
 def check_retries(server: Server, expected: dict[str, Any]) -> None:
-    assert attempt(server, 2) == expected["answers"]
+    assert attempt(server, 2, is_ruby=expected.get("is_ruby", False)) == expected["answers"]
     assert drain(server) == 0
 
 
@@ -86,5 +90,7 @@ def _record_schema(target: Path) -> None:
 
 
 if __name__ == "__main__":
-    record_sample(RETRIES / sys.argv[1], write_retries)
-    _record_schema(RETRIES / sys.argv[1] / "postgres")
+    is_ruby = "--ruby" in sys.argv
+    record_sample(RETRIES / sys.argv[1], partial(write_retries, is_ruby=is_ruby))
+    if not is_ruby:
+        _record_schema(RETRIES / sys.argv[1] / "postgres")

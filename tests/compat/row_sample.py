@@ -1,9 +1,9 @@
-"""Single records as the code writes them: faults of every kind, paused queues, a survivor list and users' edits.
+"""Single records as the code writes them: faults, paused queues, a survivor list, users' edits and a heartbeat.
 
     python -m tests.compat.row_sample NAME
 
-lets the working tree write a file NAME in faults/, pauses/, survivors/ and user_edits/. Never record one again, or
-edit it.
+lets the working tree write a file NAME in faults/, pauses/, survivors/, user_edits/ and heartbeats/. Never record one
+again, or edit it.
 """
 
 from __future__ import annotations
@@ -18,11 +18,15 @@ from contextlib import closing
 from pathlib import Path
 from unittest.mock import AsyncMock
 
+from cqs import __version__
 from cqs.audit import faults
 from cqs.audit.faults import Fault
+from cqs.features import NAMES
 from cqs.identity import DEFAULT_ACCOUNT, Role
 from cqs.store.cassandra.addresses import at_of_ms
+from cqs.store.cassandra.coordination import _encode
 from cqs.store.cassandra.survivors import Survivors, save_survivors
+from cqs.store.coordination import Node
 from tests.compat.server import HERE, Server
 from tests.spark.golden import Golden
 from tests.unit.store.cassandra.user_edits import OLD, Side, Table, create_again
@@ -84,6 +88,12 @@ async def _write_user_edits() -> list[str]:
     return [json.dumps([*key[1:], *cells]) for key, cells in sorted(table.rows.items()) if key[0] == "dc1"]
 
 
+def _write_heartbeat() -> list[str]:
+    release = {"version": __version__, "features": NAMES}
+    node = Node(name="node-1", started_ms=5, beat_ms=6, is_open=True, is_store_saturated=True, **release)
+    return [_encode(node).decode()]
+
+
 def main(name: str) -> None:
     with tempfile.TemporaryDirectory() as directory:
         files = {
@@ -91,6 +101,7 @@ def main(name: str) -> None:
             f"pauses/{name}.jsonl": _write_pauses(Path(directory, "server")),
             f"survivors/{name}.json": asyncio.run(_write_survivors()),
             f"user_edits/{name}.jsonl": asyncio.run(_write_user_edits()),
+            f"heartbeats/{name}.json": _write_heartbeat(),
         }
     for path, lines in files.items():
         (HERE / path).write_text("\n".join(lines) + "\n")

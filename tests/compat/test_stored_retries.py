@@ -14,7 +14,9 @@ from tests.support.redis_server import RedisProcess
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", ["format-1", pytest.param("e4c2cfa9", marks=pytest.mark.extended)])
+@pytest.mark.parametrize(
+    "name", ["format-1", *(pytest.param(name, marks=pytest.mark.extended) for name in ("e4c2cfa9", "ruby-d1d58268"))]
+)
 def test_the_sample_answers_its_retries(name, tmp_path):
     expected = copy_sample(RETRIES / name, tmp_path)
 

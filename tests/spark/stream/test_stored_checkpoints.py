@@ -8,7 +8,8 @@ from tests.compat.stored_suite import restrict
 from tests.compat.stream_sample import DELAY_MS, copy_stream
 from tests.spark.streams import run
 
-LATER = ("version-2", "e94bc4af", "824d1d6e", "version-3", "version-4", "4d96ef32", "version-5", "25d5db66")
+WITHOUT_CENSUS = ("version-2", "e94bc4af", "824d1d6e", "version-3", "version-4", "4d96ef32", "version-5", "25d5db66")
+LATER = (*WITHOUT_CENSUS, "d1d58268")
 FIRST_OPEN_MS = 1_790_000_000_012
 
 
@@ -22,7 +23,7 @@ def test_stream_continues_from_a_released_checkpoint(release, spark, tmp_path):
 
     assert (expected["totals"]["acknowledged"], expected["waiting"]) == (38, 3)
     assert [figures["statement"][name] for name in ("ended", "open", "lost")] == [34, 3, 1]
-    if old := expected.get("statement"):
+    if release in ("f086ad4", *WITHOUT_CENSUS) and (old := expected.get("statement")):
         # Releases claimed the open messages without a census, by records of the oldest message alone.
         unseen = " No census has shown the open messages of 3 queues since 2026-09-21 14:13."
         old["text"] = re.sub(r"14:5\d", "14:13", old["text"]) + unseen
