@@ -42,8 +42,8 @@ NO_CONNECT = (
     "spark.api.mode=connect, and reach a cluster with --master or `cqs audit bundle`."
 )
 _SILENCE_S_MAX = 2.0
-_SOCKETS_PARENT_BYTES_MAX = 48
-"""Spark refuses a folder for sockets whose path has over 61 characters."""
+_SOCKETS_PARENT_BYTES_MAX = 46
+"""Java on macOS takes 102 bytes for a socket's path, of which our folder and Spark's file name need 56."""
 JAVA_OPTIONS = "spark.driver.extraJavaOptions"
 _SILENT = "-Xlog:cds*=off"
 REQUIRED = {"spark.sql.constraintPropagation.enabled": "false", "spark.sql.parquet.columnarReaderBatchSize": "128"}

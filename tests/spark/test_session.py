@@ -5,6 +5,8 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
+import tempfile
+import uuid
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -21,6 +23,7 @@ from spark_jobs.common.session import (
     SMALL,
     SMALL_BYTES_MAX,
     SMALL_STEPS_MAX,
+    _prepare_unix_sockets,
     count_partitions,
     fit_session,
     start_session,
@@ -133,3 +136,17 @@ def test_own_session_reaches_its_workers_through_sockets_in_a_private_folder(spa
 
     assert spark.sparkContext.parallelize([0], 1).mapPartitions(look).collect() == [has_sockets]
     assert (folder.stat().st_mode & 0o777, any(folder.glob("*.sock"))) == (0o700, has_sockets)
+
+
+@pytest.mark.parametrize("length", [20, 46, 47, 48, 90])
+def test_a_sockets_path_fits_macos_whatever_the_temporary_folder(monkeypatch, length):
+    """The temporary folder of macOS has 48 bytes."""
+    with tempfile.TemporaryDirectory(prefix="", dir="/tmp") as short:
+        parent = Path(f"{short}/".ljust(length, "t"))
+        parent.mkdir()
+        monkeypatch.setattr(tempfile, "tempdir", str(parent))
+
+        folder = Path(_prepare_unix_sockets.__wrapped__()["spark.python.unix.domain.socket.dir"])
+
+        assert len(f"{folder}/.{uuid.uuid4()}.sock") <= 102
+        assert (folder.parent == parent) == (length <= 46)
