@@ -77,6 +77,8 @@ def measure(ring: Ring, trees: Mapping[str, Path], warm_up_s: float, seconds: fl
     """Yields a row for each state of the cluster, tree and step. `trees` are by version, and this one is the first."""
     with deploy_anew(ring, "search", downloads.ROOT) as deployment:
         found = uvloop.run(find_highest_rates({"own": deployment}, Workload(), warm_up_s, seconds))
+    if not found:
+        raise SystemExit("The cluster sustains none of the rates that were tried.")
     carried = found["own"]["messages/s"]
     for state, fault in FAULTS.items():
         for number, (version, tree) in enumerate(trees.items()):
