@@ -36,8 +36,9 @@ def render_paper(folder: Path) -> str:
     peak = papers_section.word_peak(table.load("paper", folder).rows)
     source = cite(table.locate(name, folder) for name in ("offered-rate", "paper"))
     return (
-        f"The [CQS paper](docs/design/benchmarks.md#the-papers) sent {papers_section.PAPER_PEAK} messages a second "
-        f"with eight Cassandra nodes.\nUnder its load, CQS sends {peak}.\n\n{source}"
+        f"The [paper](docs/design/benchmarks.md#the-papers) that gave CQS its name reports {papers_section.PAPER_PEAK} "
+        f"messages a second with eight\nCassandra nodes. Under its load, CQS sends {peak} "
+        f"on the same cores.\n\n{source}"
     )
 
 
@@ -62,8 +63,8 @@ def render_sizes(folder: Path) -> str:
 
     rows: list[table.Row] = [
         {
-            "queues": row["load"],
-            "nodes": count_cores(float(row["node µs"])),
+            "cores for": f"{row['load']} queues",
+            "API nodes": count_cores(float(row["node µs"])),
             "Redis": count_cores(float(row["Redis µs"])),
             "Cassandra": count_cores(_REPLICAS * float(row["Cassandra µs"])),
         }

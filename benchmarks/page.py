@@ -64,8 +64,8 @@ the highest rate without a growing backlog, from which the guide [sizes a cluste
 
 {sustained_rate}
 
-Another run finds that rate anew, and raises the load in steps to four times as much, with at most 1,000 sends under
-way. The slow Cassandra gets a tenth of a core.
+That rate can vary by a quarter between runs. The next run finds its own, and offers up to four times as much, but skips
+a send while 1,000 are under way. The slow Cassandra gets a tenth of a core.
 
 ![Delivered against offered messages a second](../images/offered.svg)
 
@@ -78,7 +78,8 @@ programs.
 
 {claims}
 
-This is the CQS paper's table with two API nodes, and the paper's figures in brackets.
+This is the CQS paper's table with two API nodes, and the paper's figures in brackets. The goal is in sends a second,
+"empty" is the share of receives without a message, and the times are of a call.
 
 {cqs_table}
 
