@@ -188,6 +188,7 @@ class Coherence:
             uncached,
             late,
             ReadAhead(shared, epochs, retries),
+            faults,
         )
         self.pop_path = PopPath(shared, intents, self.read_path, suspect, releases, updates)
         self.pools = Pools(shared, filler, fallback, leases, self.write_path, retries, originals, idle)

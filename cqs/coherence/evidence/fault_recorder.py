@@ -114,6 +114,11 @@ class FaultRecorder(Mechanism):
             self._cached[shard] = True
             self._restarted.discard(shard)
 
+    def note_taken(self, queue: Queue) -> None:
+        """Notes that the queue's cache has given this node messages. That is news only if it was idle until lately."""
+        if self._tell is not None and not self.activity.was_active(queue):
+            self.note_cached(shard_of(queue))
+
     def has_seen(self, queue: Queue) -> bool:
         """Returns whether this node knows that the queue has had a shard lately."""
         return shard_of(queue) in self._cached or self.activity.was_active(queue)

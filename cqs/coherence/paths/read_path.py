@@ -19,6 +19,7 @@ import msgspec
 
 from cqs.cache.interface import Received, Residency, Taken, TakeRequest
 from cqs.coherence.entries import to_leases
+from cqs.coherence.evidence.fault_recorder import FaultRecorder
 from cqs.coherence.loading.cache_updates import CacheUpdates
 from cqs.coherence.loading.deadlines import Deadlines
 from cqs.coherence.loading.fill import Filler
@@ -65,6 +66,7 @@ class ReadPath(Mechanism):
     without_cache: WithoutCache
     late: LateReceives
     read_ahead: ReadAhead
+    faults: FaultRecorder
 
     async def take(
         self, queue: Queue, request: TakeRequest, is_cache_only: bool = False, *, may_give_up: bool = True
@@ -92,6 +94,8 @@ class ReadPath(Mechanism):
                 is_usable = False
             else:
                 if taken.residency is Residency.READY:
+                    if taken.received:
+                        self.faults.note_taken(queue)
                     if not request.visibility_ms:
                         self.waiters.wake(queue.uid, len(taken.received), queue.shard)
                     if taken.revealed:

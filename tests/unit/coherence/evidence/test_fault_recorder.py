@@ -47,6 +47,19 @@ async def test_the_first_fill_of_an_idle_queue_is_no_fault_but_the_next_is():
         assert [(one.kind, one.shards) for one in read()] == expected
 
 
+async def test_a_node_that_has_only_received_from_a_new_queue_records_the_loss_of_its_cache():
+    _, a, b, queue = await two_nodes()
+    read = record(b)
+    await a.send(queue, "held", "free")
+    await b.receive(queue, 1)
+    assert read() == []
+
+    await a.cache.drop(shard_of(queue))
+    await b.engine.coherence.filler.fill(queue)
+
+    assert [(one.kind, one.shards) for one in read()] == [(faults.CACHE_LOST, (queue.uid,))]
+
+
 async def test_a_failover_names_the_server_that_failed():
     town = Town("x", "y")
     a = await town.node("a")
