@@ -14,13 +14,11 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
-
-from benchmarks import proc
+from pathlib import Path
 
 SLICE_S = 0.01
 """A stopped process continues when it has earned this much CPU time. It can save up twice as much."""
 _TICK_S = 0.002
-_LISTING_S = 1.0
 
 
 @dataclass(slots=True)
@@ -42,30 +40,41 @@ def read_cpu_s(pid: int) -> float:
     return time.clock_gettime(~pid << 3 | 2)
 
 
+def _list_children(pid: int) -> list[int]:
+    """Returns those of its main thread."""
+    try:
+        return [int(word) for word in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]
+    except OSError:
+        return []
+
+
 class ProcessTree:
-    """A process and its descendants, such as PostgreSQL's. Those that begin later are found within _LISTING_S."""
+    """A process and its descendants, such as PostgreSQL's. They are listed at each call: an autovacuum worker that ran
+    unseen for a moment would leave a debt for which the whole tree is stopped for seconds."""
 
     def __init__(self, root: int) -> None:
         self._root = root
-        self._pids: list[int] = []
         self._cpu_s: dict[int, float] = {}
-        self._list_at_s = 0.0
 
     def read_cpu_s(self) -> float:
         """Returns their CPU time, with that of members that have ended. Raises OSError if the root is gone."""
-        if time.monotonic() >= self._list_at_s:
-            self._pids, self._list_at_s = [one.pid for one in proc.below(self._root)], time.monotonic() + _LISTING_S
-        for pid in self._pids:
+        for pid in self._walk(self._root):
             with suppress(OSError):
                 self._cpu_s[pid] = read_cpu_s(pid)
         return read_cpu_s(self._root) + sum(self._cpu_s.values())
 
     def send_signal(self, number: int) -> None:
         """Raises OSError if the root is gone."""
-        for pid in self._pids:
+        os.kill(self._root, number)
+        for pid in self._walk(self._root):
             with suppress(ProcessLookupError):
                 os.kill(pid, number)
-        os.kill(self._root, number)
+
+    def _walk(self, parent: int) -> Iterator[int]:
+        """Yields a process before it lists its children, so that one that was stopped has no later ones."""
+        for pid in _list_children(parent):
+            yield pid
+            yield from self._walk(pid)
 
 
 @contextmanager

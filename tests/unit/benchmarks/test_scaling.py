@@ -11,7 +11,7 @@ from urllib.request import urlopen
 import pytest
 
 from benchmarks import scaling
-from benchmarks.throttle import SLICE_S, Allowance, ProcessTree, throttled_tree
+from benchmarks.throttle import SLICE_S, Allowance, ProcessTree, read_cpu_s, throttled_tree
 from deploy.cluster.ring import Ring
 
 
@@ -70,3 +70,19 @@ def test_a_process_and_its_children_share_one_allowance():
             os.killpg(root.pid, signal.SIGKILL)
 
     assert 0 < used_s < 0.6
+
+
+def test_a_child_belongs_to_the_tree_from_its_start():
+    late = "import os; input(); os.fork() and os.wait(); sum(range(10**6)); print(os.getpid(), flush=True); input()"
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+    with subprocess.Popen([sys.executable, "-c", late], bufsize=0, start_new_session=True, **pipes) as root:
+        try:
+            tree = ProcessTree(root.pid)
+            tree.read_cpu_s()
+            root.stdin.write(b"\n")
+            child = int(root.stdout.readline())
+            both_s = read_cpu_s(root.pid) + read_cpu_s(child)
+
+            assert tree.read_cpu_s() >= both_s
+        finally:
+            os.killpg(root.pid, signal.SIGKILL)
