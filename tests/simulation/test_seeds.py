@@ -15,12 +15,15 @@ QUICK, SLOW, BATCH, EXTENDED_BATCHES = 6, 100, 50, 38
 
 
 def check(seeds):
-    deliveries = 0
+    """Runs all, so that one failure hides no other."""
+    deliveries, failures = 0, []
     for seed in seeds:
         outcome = simulate(seed)
         if outcome.violations:
-            pytest.fail(outcome.explain(), pytrace=False)
+            failures.append(outcome.explain())
         deliveries += len(outcome.world.history.deliveries)
+    if failures:
+        pytest.fail("\n\n".join(failures), pytrace=False)
     assert deliveries
 
 
