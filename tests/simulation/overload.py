@@ -9,8 +9,8 @@ These shares are delivered while the store is slow. test_overload.py disables th
     all mechanisms                                      110       99 %   95 %
     batches cut by the clock, short rows, no window     110       14 %    5 %
     the same, and no shared reads of marks and queues   110        7 %    4 %
-    all mechanisms                                       50       94 %   86 %
-    no shared reads of marks and queues                  50       59 %   57 %
+    all mechanisms                                       48       95 %   79 %
+    no shared reads of marks and queues                  48       58 %   54 %
 """
 
 from __future__ import annotations

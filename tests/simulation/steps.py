@@ -96,7 +96,6 @@ PLAIN = (STANDARD, POOL)
 UNREACHED = ("cut_off_from_cache", "disturb_cache")
 EMPTIED = ("flush_cache", "kill_cache")
 HELD_UP = ("disturb_cache", "pause_node", "pause_cache")
-MOVED = ("change_servers", "cut_off_from_cache", "pause_cache")
 _MARKS = "coherence.state.dirty_marks."
 _LEASES = "coherence.paths.lease_path.LeasePath."
 _FALLBACK, _SYNC = "coherence.recovery.fallback.Fallback.", "coherence.queues.registry_sync.RegistrySync."
@@ -113,6 +112,10 @@ FAILOVERS = Plan(
     lengths_s=(3.0, 12.0), pause_s=0.1,
 )  # fmt: skip
 PURGES_IN_FAILOVERS = dataclasses.replace(FAILOVERS, queues=(STANDARD,), operations=12)
+SERVER_CHANGES = Plan(
+    servers=2, queues=(FIFO,), faults=("change_servers", "cut_off_from_store"), calls=(("take",), ("put",)),
+    duration_s=12.0, gap_s=1.5, lengths_s=(1.0, 3.0), pause_s=0.05,
+)  # fmt: skip
 PROXY_SWITCHES = Plan(
     queues=(FIFO,), faults=("switch_proxy",) * 2, calls=(("put",),), duration_s=30.0, gap_s=4.0, lengths_s=(1.0,),
     pause_s=0.1,
@@ -184,7 +187,9 @@ STEPS = {
         ("change_servers",),
     ),
     "wait for all revisions": Step(
-        "cache.router.Router.settle", lambda real: lambda router, _: real(router, router.list.revision), (MOVED,)
+        "cache.router.Router.settle",
+        lambda real: lambda router, _: real(router, router.list.revision),
+        plan=SERVER_CHANGES,
     ),
     "listed primaries": Step("cluster.primaries._get_process", returns(""), plan=FAILOVERS),
     "call counter": Step("cache.redis.call_counter.CallCounter.accept", returns(True), plan=PROXY_SWITCHES),

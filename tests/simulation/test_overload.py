@@ -18,7 +18,7 @@ from tests.simulation.plan import FIFO, STANDARD, STORE_RATE, Plan
 from tests.simulation.world import Simulation, simulate
 
 LANE_MS, SHORT_ROW_MS = 32, 128
-LOWEST_RATES = (50, 55, 45, 60, 40, 65, 35, 70, 30)
+LOWEST_RATES = (48, 50, 55, 45, 60, 40, 65, 35, 70, 30)
 """Those near which the marks are late in spite of the window. Where exactly depends on the scheduler's constants."""
 SLOW_STORE = Plan(
     queues=(STANDARD, FIFO), faults=("slow_store",) * 2, calls=(("append",), ("delete",)), duration_s=20.0, gap_s=4.0,
