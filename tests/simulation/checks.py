@@ -202,10 +202,12 @@ def find_overtaking(history: History) -> Iterator[Violation]:
     no dead letter and has not expired. That is order, and also one consumer at a time. A pop deletes what it takes."""
     fifo = [send for send in history.sends if send.queue.endswith(".fifo")]
     sends, groups = {send.body: send for send in fifo}, _group(fifo, lambda send: (send.queue, send.group))
-    gone = {send.body: _find_expiry(history, send) for send in fifo}
-    for message_id, ms in history.exhausted.items():
-        body = history.bodies[message_id]  # A retry after a purge tells the sender another id than the first copy's.
-        gone[body] = min(ms, gone.get(body, inf))
+    # A retry after a purge tells the sender another id than that of the copy that is delivered.
+    delivered = {one.body: one.message_id for one in reversed(history.deliveries)}
+    gone = {}
+    for send in fifo:
+        copies = (send.message_id, delivered.get(send.body, ""))
+        gone[send.body] = min(_find_expiry(history, send), *(history.exhausted.get(one, inf) for one in copies))
     for delete in history.deletes:
         gone[delete.of.body] = min(delete.began, gone.get(delete.of.body, inf))
     for send in fifo if history.pops else ():
