@@ -10,7 +10,7 @@ once their parent has waited for them.
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -73,6 +73,18 @@ def below(root: int) -> list[Process]:
     while added := {pid for pid, stat in stats.items() if stat.parent in tree and pid not in tree}:
         tree |= added
     return [Process(pid, stats[pid].name, stats[pid].resident_mb) for pid in tree - {root}]
+
+
+def walk_descendants(parent: int) -> Iterator[int]:
+    """Yields the descendants that main threads have started. Unlike `below`, it is cheap enough to call every few ms.
+    It yields a process before it lists its children, so one that the caller has stopped has no later ones."""
+    try:
+        children = Path(f"/proc/{parent}/task/{parent}/children").read_text().split()
+    except OSError:
+        return
+    for pid in map(int, children):
+        yield pid
+        yield from walk_descendants(pid)
 
 
 def _proportional_mb(pid: int, otherwise: float) -> float:

@@ -14,7 +14,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
-from pathlib import Path
+
+from benchmarks.proc import walk_descendants
 
 SLICE_S = 0.01
 """A stopped process continues when it has earned this much CPU time. It can save up twice as much."""
@@ -40,14 +41,6 @@ def read_cpu_s(pid: int) -> float:
     return time.clock_gettime(~pid << 3 | 2)
 
 
-def _list_children(pid: int) -> list[int]:
-    """Returns those of its main thread."""
-    try:
-        return [int(word) for word in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]
-    except OSError:
-        return []
-
-
 class ProcessTree:
     """A process and its descendants, such as PostgreSQL's. They are listed at each call: an autovacuum worker that ran
     unseen for a moment would leave a debt for which the whole tree is stopped for seconds."""
@@ -58,7 +51,7 @@ class ProcessTree:
 
     def read_cpu_s(self) -> float:
         """Returns their CPU time, with that of members that have ended. Raises OSError if the root is gone."""
-        for pid in self._walk(self._root):
+        for pid in walk_descendants(self._root):
             with suppress(OSError):
                 self._cpu_s[pid] = read_cpu_s(pid)
         return read_cpu_s(self._root) + sum(self._cpu_s.values())
@@ -66,15 +59,9 @@ class ProcessTree:
     def send_signal(self, number: int) -> None:
         """Raises OSError if the root is gone."""
         os.kill(self._root, number)
-        for pid in self._walk(self._root):
+        for pid in walk_descendants(self._root):
             with suppress(ProcessLookupError):
                 os.kill(pid, number)
-
-    def _walk(self, parent: int) -> Iterator[int]:
-        """Yields a process before it lists its children, so that one that was stopped has no later ones."""
-        for pid in _list_children(parent):
-            yield pid
-            yield from self._walk(pid)
 
 
 @contextmanager
