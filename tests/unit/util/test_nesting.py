@@ -16,7 +16,8 @@ from cqs.transfer.export_format import decode_lines
 from cqs.util.nesting import is_deeper
 from spark_jobs.workload import BadWorkload, from_toml
 
-LIST = "[" * 200_000 + "]" * 200_000
+LIST = "[" * 500_000 + "]" * 500_000
+"""Python 3.14 limits recursion only by the stack, and 8 MiB of it hold over 200,000 levels of an unknown field."""
 BLOCK = "- " * 1_000
 KEY = ".".join("a" * 1_100)
 LINE = f'{{"x": {LIST}}}'
