@@ -117,8 +117,8 @@ class Reader:
         self.environment |= dict(re.findall(r"(AWS_\w+)=(\S+)", told))
 
     def run_backup(self, program):
-        lines = [*(find_block("umask") + find_block("pg_restore")).splitlines(), find_command("cqs key reseal")]
-        self.run("\n".join(one for one in lines if one.startswith(("umask", "url=", program))))
+        lines = [*(find_block("url=") + find_block("pg_restore")).splitlines(), find_command("cqs key reseal")]
+        self.run("\n".join(one for one in lines if one.startswith("url=") or program in one))
 
     def _read_start(self, unit, machine=0):
         (command,) = re.findall(r"^ExecStart=(.*)", (ROOT / "deploy/systemd" / unit).read_text(), re.MULTILINE)
