@@ -214,6 +214,11 @@ def find_work() -> Work | None:
     return run.work if (run := _run.get()) else None
 
 
+def may_come_last() -> bool:
+    """Returns whether the current task does background work for which no delivery waits."""
+    return (work := find_work()) is not None and not work.is_urgent
+
+
 def find_cause(error: Exception) -> str:
     """Returns STORE or CACHE if the error is theirs, and otherwise ""."""
     if isinstance(error, StoreUnavailable | OutcomeUnknown):

@@ -40,10 +40,11 @@ from cqs.store.cassandra.range_read import RangeRead
 from cqs.store.cassandra.survivors import SURVIVORS_MAX, Survivors, read_survivors
 from cqs.store.cassandra.tombstones import Tombstones
 from cqs.store.interface import Stored
+from cqs.util.failures import may_come_last
 
 SCAN_AT_ONCE = 8
-"""How many pages all scans together may read at once. More would take every read thread of Cassandra when many shards
-are filled. Heartbeats would then wait behind them until the node's lease ends, and with it all its fills."""
+"""How many pages all urgent scans together may read at once, and so may all others. More would take every read thread
+of Cassandra when many shards are filled. Heartbeats would then wait behind them until the node's lease ends."""
 SCAN_PAGE = 1_000
 ROW_PAGE_MIN, ROW_PAGE_MAX = 32, 128
 QUICK_S = 0.25
@@ -86,14 +87,22 @@ class Scanner:
     profile: str = PLAIN
 
     def __post_init__(self) -> None:
-        self._reads = asyncio.Semaphore(SCAN_AT_ONCE)
+        self._urgent_reads, self._other_reads = asyncio.Semaphore(SCAN_AT_ONCE), asyncio.Semaphore(SCAN_AT_ONCE)
+
+    def _choose_limit(self) -> asyncio.Semaphore:
+        """Returns the limit on the current task's reads. One limit for all would invert the scheduler's priorities:
+
+        census   holds all places, and its reads get their turns one at a time
+        fill     waits for a place, and so reads no faster than the census
+        """
+        return self._other_reads if may_come_last() else self._urgent_reads
 
     async def scan(self, queue: Queue, start: int, end: int) -> AsyncGenerator[list[Stored]]:
         """Yields the messages of all rows in address order, in pages of at most SCAN_PAGE messages, none of them
         empty."""
         if not start:
             await self.marks.load(queue, is_fresh=True)
-        async for page in _merge(await self._open_rows(queue, start, end), end, self._reads):
+        async for page in _merge(await self._open_rows(queue, start, end), end, self._choose_limit()):
             yield page
 
     async def scan_deep(self, queue: Queue, end: int, *, is_incremental: bool = False) -> AsyncIterator[list[Stored]]:
@@ -102,7 +111,7 @@ class Scanner:
         plan = await self.deep.plan(queue, is_incremental=is_incremental)
         cursors, firsts = await self._open_plan(queue, plan, 0, end), defaultdict[int, list[int]](list)
         found, near = defaultdict[int, list[Range]](list), defaultdict[int, int](int)
-        async for page in _merge(cursors, end, self._reads):
+        async for page in _merge(cursors, end, self._choose_limit()):
             for one in page:  # Messages with few tombstones between them share a range.
                 row, at = ids.row_of(one.address), ids.key_of(one.address)
                 if at >= near[row] and found[row]:
@@ -119,7 +128,7 @@ class Scanner:
         """Yields the messages with start ≤ address < end in order, also expired and late ones. It skips tombstones by
         what deep scans have found, and leaves their progress alone."""
         cursors = await self._open_plan(queue, await self.deep.plan_recount(queue), start, end)
-        async for page in _merge(cursors, end, self._reads):
+        async for page in _merge(cursors, end, self._choose_limit()):
             if found := [one for one in page if one.address >= start]:
                 yield found
 

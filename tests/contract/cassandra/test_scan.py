@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import nullcontext
 from itertools import accumulate
 from typing import Any
 from unittest.mock import patch
@@ -24,6 +25,7 @@ from cqs.store.cassandra.scan import SCAN_AT_ONCE
 from cqs.store.cassandra.statements import Statement
 from cqs.store.cassandra.write_batcher import WriteBatcher
 from cqs.testing.clock import ManualClock
+from cqs.util.failures import Failures, Run, Work, find_work, track
 from tests.contract.cassandra.scans import ROWS, Cassandra, make_scanner
 
 
@@ -66,6 +68,34 @@ async def test_many_scans_together_read_no_more_pages_at_once_than_one():
         assert await asyncio.gather(*(scan() for _ in range(8))) == [addresses(messages)] * 8
 
     assert max(accumulate(changes)) == SCAN_AT_ONCE
+
+
+@pytest.mark.parametrize("work", [None, Work("fill", "", is_urgent=True)])
+async def test_a_scan_for_deliveries_passes_a_background_scan_that_gets_no_turn(work):
+    clock, census = ManualClock(), Work("census", "")
+    messages = {row: [clock.now_ms() - row] for row in range(ROWS)}
+    cassandra, held = Cassandra(messages), asyncio.Queue()
+    scan, read = scanner(cassandra, clock, is_deep=False), cassandra.read
+
+    async def read_in_turn(statement, *rest):
+        if statement is cql.SCAN_MESSAGES and find_work() is census:
+            held.put_nowait(statement)
+            await asyncio.Future()
+        return await read(statement, *rest)
+
+    async def scan_as(work):
+        with track(Run(Failures(), work)) if work else nullcontext():
+            return await scan()
+
+    with patch.object(cassandra, "read", read_in_turn):
+        counting = asyncio.create_task(scan_as(census))
+        try:
+            for _ in range(SCAN_AT_ONCE):
+                await held.get()
+
+            assert await asyncio.wait_for(scan_as(work), 10) == addresses(messages)
+        finally:
+            counting.cancel()
 
 
 @pytest.mark.parametrize("is_deep", [False, True])
