@@ -214,7 +214,7 @@ def find_work() -> Work | None:
     return run.work if (run := _run.get()) else None
 
 
-def may_come_last() -> bool:
+def is_low_priority() -> bool:
     """Returns whether the current task does background work for which no delivery waits."""
     return (work := find_work()) is not None and not work.is_urgent
 

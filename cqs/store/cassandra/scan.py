@@ -16,6 +16,7 @@ while they come quickly.
 from __future__ import annotations
 
 import asyncio
+import math
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence
@@ -40,12 +41,15 @@ from cqs.store.cassandra.range_read import RangeRead
 from cqs.store.cassandra.survivors import SURVIVORS_MAX, Survivors, read_survivors
 from cqs.store.cassandra.tombstones import Tombstones
 from cqs.store.interface import Stored
-from cqs.util.failures import may_come_last
+from cqs.util.failures import is_low_priority, report_progress
 
 SCAN_AT_ONCE = 8
 """How many pages all urgent scans together may read at once, and so may all others. More would take every read thread
 of Cassandra when many shards are filled. Heartbeats would then wait behind them until the node's lease ends."""
 SCAN_PAGE = 1_000
+PAGE_S = 1.0
+"""After so long, `scan` yields the messages that it has. A full page may need a read of every row, which takes a busy
+Cassandra longer than a receive waits."""
 ROW_PAGE_MIN, ROW_PAGE_MAX = 32, 128
 QUICK_S = 0.25
 _ADDRESS = attrgetter("address")
@@ -89,20 +93,12 @@ class Scanner:
     def __post_init__(self) -> None:
         self._urgent_reads, self._other_reads = asyncio.Semaphore(SCAN_AT_ONCE), asyncio.Semaphore(SCAN_AT_ONCE)
 
-    def _choose_limit(self) -> asyncio.Semaphore:
-        """Returns the limit on the current task's reads. One limit for all would invert the scheduler's priorities:
-
-        census   holds all places, and its reads get their turns one at a time
-        fill     waits for a place, and so reads no faster than the census
-        """
-        return self._other_reads if may_come_last() else self._urgent_reads
-
     async def scan(self, queue: Queue, start: int, end: int) -> AsyncGenerator[list[Stored]]:
         """Yields the messages of all rows in address order, in pages of at most SCAN_PAGE messages, none of them
         empty."""
         if not start:
             await self.marks.load(queue, is_fresh=True)
-        async for page in _merge(await self._open_rows(queue, start, end), end, self._choose_limit()):
+        async for page in self._merge(await self._open_rows(queue, start, end), end, PAGE_S):
             yield page
 
     async def scan_deep(self, queue: Queue, end: int, *, is_incremental: bool = False) -> AsyncIterator[list[Stored]]:
@@ -111,7 +107,7 @@ class Scanner:
         plan = await self.deep.plan(queue, is_incremental=is_incremental)
         cursors, firsts = await self._open_plan(queue, plan, 0, end), defaultdict[int, list[int]](list)
         found, near = defaultdict[int, list[Range]](list), defaultdict[int, int](int)
-        async for page in _merge(cursors, end, self._choose_limit()):
+        async for page in self._merge(cursors, end):
             for one in page:  # Messages with few tombstones between them share a range.
                 row, at = ids.row_of(one.address), ids.key_of(one.address)
                 if at >= near[row] and found[row]:
@@ -128,9 +124,37 @@ class Scanner:
         """Yields the messages with start ≤ address < end in order, also expired and late ones. It skips tombstones by
         what deep scans have found, and leaves their progress alone."""
         cursors = await self._open_plan(queue, await self.deep.plan_recount(queue), start, end)
-        async for page in _merge(cursors, end, self._choose_limit()):
+        async for page in self._merge(cursors, end):
             if found := [one for one in page if one.address >= start]:
                 yield found
+
+    async def _merge(
+        self, cursors: list[_RowCursor], end: int, page_s: float = math.inf
+    ) -> AsyncIterator[list[Stored]]:
+        """Yields the cursors' messages below `end` in order: each full page, and a shorter one after `page_s`."""
+        merged, due_s = list[Stored](), self.clock.monotonic_s() + page_s
+        while behind := sorted((one for one in cursors if one.read_to < end), key=attrgetter("read_to")):
+            short = [one for one in behind[:SCAN_AT_ONCE] if len(one.unused) < ROW_PAGE_MAX]
+            await asyncio.gather(*map(self._advance, short))
+            certain = min(end, *(one.read_to for one in cursors))
+            merged += sorted((stored for one in cursors for stored in one.pop_below(certain)), key=_ADDRESS)
+            while len(merged) >= SCAN_PAGE or (merged and self.clock.monotonic_s() >= due_s):
+                yield merged[:SCAN_PAGE]
+                del merged[:SCAN_PAGE]
+                due_s = self.clock.monotonic_s() + page_s
+        if merged:
+            yield merged
+
+    async def _advance(self, cursor: _RowCursor) -> None:
+        """Reads a row's next page, within the limit of the task's priority. One limit for all would invert the
+        scheduler's priorities:
+
+        census   holds all places, and its reads get their turns one at a time
+        fill     waits for a place, and so reads no faster than the census
+        """
+        async with self._other_reads if is_low_priority() else self._urgent_reads:
+            await cursor.advance()
+        report_progress()
 
     async def _open_plan(self, queue: Queue, plan: Plan, start: int, end: int) -> list[_RowCursor]:
         """Returns cursors for the part of the plan that lies between the times of both addresses."""
@@ -228,6 +252,7 @@ class Scanner:
                 return dict.fromkeys(part, start_at)
 
         found = await asyncio.gather(*map(find, cql.split_keys(rows, cql.PARTITION_KEYS_MAX)))
+        report_progress()
         return {row: at for part in found for row, at in part.items()}
 
     async def _read_row(
@@ -297,20 +322,3 @@ def _list_outside(addresses: list[int], ranges: list[Range]) -> list[int]:
     """Returns the addresses that lie in none of these merged ranges."""
     bounds = [at for one in ranges for at in one]
     return [address for address in addresses if bisect_right(bounds, ids.key_of(address)) % 2 == 0]
-
-
-async def _merge(cursors: list[_RowCursor], end: int, reads: asyncio.Semaphore) -> AsyncIterator[list[Stored]]:
-    async def advance(cursor: _RowCursor) -> None:
-        async with reads:
-            await cursor.advance()
-
-    merged: list[Stored] = []
-    while behind := sorted((one for one in cursors if one.read_to < end), key=attrgetter("read_to")):
-        await asyncio.gather(*(advance(one) for one in behind[:SCAN_AT_ONCE] if len(one.unused) < ROW_PAGE_MAX))
-        certain = min(end, *(one.read_to for one in cursors))
-        merged += sorted((stored for one in cursors for stored in one.pop_below(certain)), key=_ADDRESS)
-        while len(merged) >= SCAN_PAGE:
-            yield merged[:SCAN_PAGE]
-            del merged[:SCAN_PAGE]
-    if merged:
-        yield merged

@@ -21,7 +21,7 @@ from cqs.store.cassandra.deep_scan import FULL_MINUTES, MINUTE_MS
 from cqs.store.cassandra.driver.connect import PLAIN
 from cqs.store.cassandra.leases import Leases
 from cqs.store.cassandra.range_read import RangeRead
-from cqs.store.cassandra.scan import SCAN_AT_ONCE
+from cqs.store.cassandra.scan import PAGE_S, SCAN_AT_ONCE
 from cqs.store.cassandra.statements import Statement
 from cqs.store.cassandra.write_batcher import WriteBatcher
 from cqs.testing.clock import ManualClock
@@ -50,6 +50,17 @@ async def scanned(cassandra: Cassandra, clock: ManualClock, *, is_deep: bool = F
 
 def addresses(messages: dict[int, list[int]]) -> list[int]:
     return sorted(join_address(row, at_of_ms(ms), 0) for row, times in messages.items() for ms in times)
+
+
+def delay(read, clock, read_s):
+    """Returns a `read` in which each page of a row takes so long."""
+
+    async def read_slowly(statement, *rest):
+        if statement is cql.SCAN_MESSAGES:
+            clock.advance_ms(round(read_s * 1_000))
+        return await read(statement, *rest)
+
+    return read_slowly
 
 
 async def test_many_scans_together_read_no_more_pages_at_once_than_one():
@@ -96,6 +107,38 @@ async def test_a_scan_for_deliveries_passes_a_background_scan_that_gets_no_turn(
             assert await asyncio.wait_for(scan_as(work), 10) == addresses(messages)
         finally:
             counting.cancel()
+
+
+@pytest.mark.parametrize(("read_s", "first_page"), [(0, ROWS), (PAGE_S, SCAN_AT_ONCE)])
+async def test_only_a_slow_scan_yields_messages_before_it_has_read_every_row(read_s, first_page):
+    clock = ManualClock()
+    messages = {row: [clock.now_ms() - 2_000 * row] for row in range(ROWS)}
+    cassandra = Cassandra(messages)
+    queue = Queue(account="0" * 12, name="q", region="r", uid=1, created_ms=clock.now_ms() - 9_000_000, modified_ms=1)
+
+    with patch.object(cassandra, "read", delay(cassandra.read, clock, read_s)):
+        pages = [page async for page in make_scanner(cassandra, clock).scan(queue, 0, ids.END)]
+
+    assert len(pages[0]) == first_page
+    assert [one.address for page in pages for one in page] == addresses(messages)
+
+
+async def test_a_slow_scan_whose_reads_are_answered_does_not_count_as_hanging():
+    clock, margins_s = ManualClock(), []
+    messages = {row: [clock.now_ms() - row] for row in range(ROWS)}
+    cassandra = Cassandra(messages)
+    scan, read = scanner(cassandra, clock, is_deep=True), delay(cassandra.read, clock, 1)
+
+    async def watch(*arguments):
+        margins_s.append(run.due_s - clock.monotonic_s())
+        return await read(*arguments)
+
+    run = Run(Failures(clock.monotonic_s), Work("census", ""), step_s_max=2 * SCAN_AT_ONCE)
+    with patch.object(cassandra, "read", watch), track(run):
+        run.begin_step()
+        assert await scan() == addresses(messages)
+
+    assert min(margins_s) > 0
 
 
 @pytest.mark.parametrize("is_deep", [False, True])

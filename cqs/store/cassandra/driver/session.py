@@ -55,7 +55,7 @@ from cqs.store.cassandra.driver.streams import SMALL_REQUEST_BYTES, has_room
 from cqs.store.cassandra.options import Options
 from cqs.store.cassandra.statements import PAGE_ROWS, Decision, Kind, Row, Statement, Write
 from cqs.store.group_commit import CLOSED
-from cqs.util.failures import find_work, may_come_last
+from cqs.util.failures import find_work, is_low_priority
 
 PREPARE_AT_ONCE = 8
 WAIT_S_MAX, BACKGROUND_WAIT_S_MAX = 5.0, 30.0
@@ -182,7 +182,7 @@ class Session(ClusterConnection):
     async def _wait_for_turn(self, statement: Statement, values: Sequence[object]) -> Turn:
         """Waits for the turn of one of `statements.SCHEDULED`. Raises StoreUnavailable."""
         work, line = find_work(), Line.READS if statement.kind is Kind.READ else Line.DELETES
-        if may_come_last():
+        if is_low_priority():
             line = Line.BACKGROUND
         queue, wait_s = values[statements.SCHEDULED[statement]], WAIT_S_MAX if work is None else BACKGROUND_WAIT_S_MAX
         weigh = partial(self._weigh, statements.count_partitions(statement, values))
