@@ -15,7 +15,7 @@ WAIT_S = 120
 def read_commands(heading: str, start: str = "nodetool ") -> list[list[str]]:
     """The words after `start` of each command in a section of the manual."""
     section = MANUAL.partition(f"\n## {heading}\n")[2].partition("\n## ")[0]
-    return [found.split() for found in re.findall(f"(?:^|`){start}([^`#\n]+)", section, re.MULTILINE)]
+    return [found.split() for found in re.findall(f"(?:^ *|[`']){start}([^`'#\n]+)", section, re.MULTILINE)]
 
 
 def wait_until_up(nodes: list[Node]) -> None:

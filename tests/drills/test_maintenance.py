@@ -121,7 +121,7 @@ def replace_last(cluster: Cluster, traffic: Traffic) -> list[Node]:
 
 
 def back_up(nodes: list[Node], backup: Path) -> None:
-    snapshot, clear, tokens = read_commands("Back up")
+    clear, snapshot, tokens = read_commands("Back up")
     for node in nodes:
         node.run_nodetool(*snapshot)
         for folder in node.folder.glob("data/cqs/*/snapshots/today"):
