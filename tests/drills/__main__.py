@@ -22,7 +22,7 @@ from tests.drills.drills import DRILLS, Drill
 from tests.drills.place import RING_OF
 from tests.drills.report import DOCS, begin_row, finish_row, keep
 from tests.drills.result import Result, perform, why_not
-from tests.support.cassandra_server import Ring
+from tests.support.cassandra_server import Ring, Tuning
 
 
 def main() -> int:
@@ -49,7 +49,7 @@ def _interrupt(number: int, frame: FrameType | None) -> None:
 def _perform_all(drills: list[Drill], datacenters: Sequence[str], given: argparse.Namespace) -> int:
     failed = 0
     with ExitStack() as stack:
-        ring = stack.enter_context(Ring(datacenters)) if datacenters else None
+        ring = stack.enter_context(Ring(datacenters, Tuning(has_jmx=True))) if datacenters else None
         for drill in drills:
             if why_not(drill):
                 print(f"{drill.name}: skipped, because it {why_not(drill)}")

@@ -38,7 +38,7 @@ class Rings:
         datacenters = RING_OF[kind]
         if self._ring is None or tuple(node.datacenter for node in self._ring.nodes) != datacenters:
             self.stop()
-            tuning = Tuning(is_brief=True, is_guarded=True)
+            tuning = Tuning(is_brief=True, is_guarded=True, has_jmx=True)
             if len(set(datacenters)) == 1:
                 tuning = Tuning(is_brief=True, tombstones_max=2_000, is_guarded=True)
             self._ring = self._stack.enter_context(Ring(datacenters, tuning))

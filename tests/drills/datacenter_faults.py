@@ -27,8 +27,7 @@ REPORT_S_MAX = 60.0
 """The time limit for a node to report that the other data centre is lost, or back."""
 TAIL = "in dc1 alone meanwhile"
 ALONE = "deleted in dc1 alone"
-"""The most messages that may reappear: those that wait when dc2's Cassandra node dies, and those whose send dc1 has
-told dc2 by a hint, but not their delete. The slower the machine, the more."""
+"""The most messages that may reappear: those that dc1 deletes after dc2's Cassandra node has died."""
 EACH = ("--cassandra-writes", "each")
 """A message is acknowledged only once both data centres have it."""
 
@@ -54,6 +53,8 @@ def datacenter_gone(*, is_behind: bool = False, is_each: bool = False) -> Nemesi
     async def nemesis(place: Place, run: Run, scale: Scale, rng: random.Random) -> None:
         assert isinstance(place, TwoDatacenters)
         near, far = map(place.datacenter, NAMES)
+        if is_behind:  # Otherwise dc2 may get the hints up to their last flush, in the seconds before dc1 dies.
+            await asyncio.to_thread(near.cassandra.run_nodetool, "pausehandoff")
         await run.reached(0.1)
         if is_behind:  # A fault of its own, since the kill of dc1 takes the leases of its last moment with it.
             async with fault(run, "dc2's Cassandra node down"):
