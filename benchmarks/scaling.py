@@ -6,7 +6,7 @@ half between two windows. Each has four Redis servers, and its own keyspace on o
 
 A node has 32 clients, each of which sends a message of 1 KiB, receives one and deletes it. With 32 queues that is one
 client for each queue, so at no size do two calls share a request. A node runs freely outside the window, so that it
-spends its share neither on filling new queues nor on deleting old ones.
+does not spend its share on filling new queues. Old ones are kept, since their removal would last into the next window.
 
 The µs columns are CPU time per message. `node cores` shows whether a node used its share, and `machine cores` whether
 the stores had room.
@@ -15,7 +15,6 @@ the stores had room.
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
@@ -36,8 +35,6 @@ from deploy.cluster.ring import Ring, Tuning
 SIZES = (1, 2, 4)
 LOADS = {"32 queues": "-queues=32", "one queue with 4 shards": "-shards=4"}
 CLIENTS_A_NODE, REDIS_SERVERS = 32, 4
-SETTLE_S = 2.0
-"""Before a window: the last one's queues are being deleted."""
 TUNING = Tuning(heap_min="2g", heap_max="2g", is_brief=True, is_started_once=True)
 """Cassandra compiles quickly instead of well, or its compiler would take the stores' room for minutes."""
 Figures = dict[str, float]
@@ -69,7 +66,7 @@ def deployed(ring: Ring, count: int) -> Iterator[Deployment]:
 def measure(deployment: Deployment, load: str, share: float, seconds: float) -> Figures:
     """One window. Raises LoadFailed, or AssertionError if a call failed or a message came twice."""
     nodes, redises = deployment
-    command = [str(downloads.load_generator()), f"-endpoint={nodes[0].endpoint}", LOADS[load]]
+    command = [str(downloads.load_generator()), f"-endpoint={nodes[0].endpoint}", LOADS[load], "-keep"]
     command += [f"-other-port={node.port}" for node in nodes[1:]]
     command += [f"-clients={CLIENTS_A_NODE * len(nodes)}", "-wait=1", "-sign", "-warmup=5s", f"-duration={seconds}s"]
     pids = {"API": [node.pid for node in nodes], "Redis": [redis.pid for redis in redises]}
@@ -84,7 +81,6 @@ def measure(deployment: Deployment, load: str, share: float, seconds: float) -> 
             limit.close()
         return {part: sum(map(read_cpu_s, own)) for part, own in pids.items()} | {"machine": proc.machine_cpu_s()}
 
-    time.sleep(SETTLE_S)
     with limit:
         result, start, end = run_load(command, pass_edge)
     assert not result.errors and not result.duplicates, (result.error_texts, result.duplicates)
