@@ -22,11 +22,13 @@ from benchmarks import downloads, proc, table
 from benchmarks.fleet import say
 from benchmarks.generator import run_load
 from benchmarks.running import free_port, stop_on_signals
-from benchmarks.scaling import SETTLE_S, Figures, average_rate
+from benchmarks.scaling import Figures, average_rate
 from deploy.cluster.api_node import ApiNode
 from deploy.cluster.redis_process import RedisProcess
 from deploy.cluster.ring import Ring, Tuning
 
+SETTLE_S = 2.0
+"""Before a window: the last one's queues are being deleted."""
 LOADS = {
     "thin": ("-queues=10", "-clients=40"),
     "busy": ("-clients=128",),
