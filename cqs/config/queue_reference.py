@@ -9,7 +9,7 @@ _HEAD = """# Queue options
 
 `make docs` writes this page. The attributes are those of SQS. The tags that begin with `cqs:` are
 [extensions](extensions.md), and have no effect with `--strict`. `cqs set` shows and changes both.
-All numbers are whole.
+All numbers are whole, except that of `cqs:rate`.
 
 | name | value | default | queues | meaning |
 |---|---|---|---|---|
@@ -22,7 +22,7 @@ def as_markdown() -> str:
 
 def _write_row(one: Option) -> str:
     defaults = {Fits.POOLS: Pool(), Fits.AUTOSCALED: Sla()}.get(one.fits, Settings())
-    default = one.kind.write(getattr(defaults, one.field)) if one.field else ""
+    default = one.kind.write(getattr(defaults, one.field)) if hasattr(defaults, one.field) else ""
     allowed = f"{one.kind.low} to {one.kind.high} {one.kind.unit}" if one.kind.unit else one.kind.allowed
     return f"| `{one.name}` | {allowed} | {default} | {one.fits} | {one.help} |\n"
 

@@ -108,6 +108,11 @@ ENCRYPTED_QUEUES = Feature(
 FULL_ACCESS = Feature(
     "full access", "Declared full access needs", 1, False, ("UserDeclaration.is_full_access",), is_guarded=False
 )
+FLOW_CONTROLS = Feature(
+    "flow controls", "Rates, concurrency, back-off, length limits and archives need", 7, False,
+    ("Queue.flow", "Flow.rate", "Flow.concurrency", "Flow.backoff", "Flow.messages_max", "Flow.archive",
+     "Backoff.min_ms", "Backoff.max_ms"),
+)  # fmt: skip
 
 FEATURES = tuple(one for one in list(globals().values()) if isinstance(one, Feature))
 NAMES = tuple(one.name for one in FEATURES)

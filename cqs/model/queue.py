@@ -19,6 +19,7 @@ from urllib.parse import unquote
 import msgspec
 from msgspec.structs import force_setattr
 
+from cqs.model.flow import Flow
 from cqs.model.layout import Layout, derive_uid
 from cqs.model.pool import Pool
 
@@ -125,6 +126,8 @@ class Queue(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """Receives get nothing before this time. It is derived from the tag `cqs:paused` and `untagged_until_ms`."""
     untagged_until_ms: int = 0
     """The end of a pause that does not depend on the tag."""
+    flow: Flow | None = None
+    """The flow controls that its tags have set, or None if it has none."""
     shard: int = 0
     """The shard that this value stands for; 0 in the registry and in the store."""
 

@@ -22,6 +22,7 @@ from cqs.events import Write
 from cqs.model.features import list_used
 from cqs.model.options.table import DELIVERY, PAUSED
 from cqs.model.queue import Queue
+from cqs.service import flow_update
 from cqs.service.datacenters.change_log import write_logged
 from cqs.service.descriptions import describe_queue
 from cqs.service.engine import Engine
@@ -72,10 +73,10 @@ async def edit(engine: Engine, queue: Queue, change: Callable[[Queue], Queue]) -
                 engine.waiters.wake_all(saved.uid)
             await engine.coherence.registry_sync.announce_changed(saved)
             await pool_update.apply(engine, current, saved)
-            if is_pause_new := current.paused_until_ms != saved.paused_until_ms:
+            if is_flow_new := (current.paused_until_ms, current.flow) != (saved.paused_until_ms, saved.flow):
                 engine.waiters.wake_all(saved.uid)
             is_encryption_new = current.settings.asks_for_encryption != saved.settings.asks_for_encryption
-            if is_pause_new or is_encryption_new or current.is_single_delivery != saved.is_single_delivery:
+            if is_flow_new or is_encryption_new or current.is_single_delivery != saved.is_single_delivery:
                 await engine.coherence.registry_sync.wait_until_synced()
             return saved
         current = await engine.store.find(queue.key)
@@ -83,9 +84,10 @@ async def edit(engine: Engine, queue: Queue, change: Callable[[Queue], Queue]) -
 
 
 async def derive(engine: Engine, before: Queue | None, after: Queue) -> Queue:
-    """Returns `after` with the pause, delivery mode, pool and shards that its tags ask for. `before` is None for a new
-    queue. Raises InvalidParameterValue, UnsupportedOperation, StoreUnavailable."""
+    """Returns `after` with the pause, delivery mode, flow controls, pool and shards that its tags ask for. `before` is
+    None for a new queue. Raises InvalidParameterValue, UnsupportedOperation, StoreUnavailable."""
     after = _derive_delivery(engine, before, _derive_pause(engine, before, after))
+    after = flow_update.derive(engine, before, after)
     after = layout_update.derive(engine, before, pool_update.derive(engine, before, after))
     for feature in list_used(after):
         if before is None or feature not in list_used(before):

@@ -11,6 +11,7 @@ from cqs.model import limits
 from cqs.model.options.table import AUTOSCALER_TAGS, TAGS
 from cqs.model.options.tag_names import describe_unknown_tags, describe_unused_tags
 from cqs.model.queue import Queue
+from cqs.service import flow_update
 from cqs.service.engine import Engine
 from cqs.service.queue_update import edit
 
@@ -65,7 +66,7 @@ async def tag(engine: Engine, queue: Queue, tags: dict[str, str]) -> None:
     def change(current: Queue) -> Queue:
         merged = {**current.tags, **tags}
         check_tags(queue.name, merged)
-        return msgspec.structs.replace(current, tags=merged)
+        return flow_update.apply(engine, msgspec.structs.replace(current, tags=merged), tags)
 
     log_unused_tags(engine, await edit(engine, queue, change), tags)
 

@@ -11,11 +11,13 @@ from typing import Any
 
 from cqs.errors import InvalidAttributeValue, InvalidParameterValue
 from cqs.model import limits
+from cqs.model.flow import BACKOFF_MS_MAX, BACKOFF_MS_MIN, RATE_MAX, RATE_MIN, Backoff
 from cqs.model.layout import SHARDS_MAX
 from cqs.model.options.kinds import JSON, SECONDS, SWITCH, Kind, choice, duration, number, quota, threshold, words
 from cqs.model.options.pause_end import read_pause_end, write_pause_end
 from cqs.model.options.redrive import parse_redrive, parse_redrive_allow, write_redrive, write_redrive_allow
 from cqs.model.queue import DEAD_LETTER, EXPIRED_TAG, DedupScope, ThroughputLimit
+from cqs.util.duration import parse_duration_ms
 
 KMS_KEY_MAX, QUOTA_MAX = 2_048, 1_000_000
 HINT_AUTO, HINT_MAX = 0, 1_000
@@ -34,8 +36,8 @@ class Fits(StrEnum):
 @dataclass(frozen=True)
 class Option:
     """Describes one option of a queue. `field` names the field that holds its value: in `Settings` for an attribute, in
-    `Pool` for a pool's tag, and in `Sla` for a tag of the autoscaler. It is "" for a tag that code reads through this
-    row."""
+    `Pool` for a pool's tag, in `Flow` for a flow control, and in `Sla` for a tag of the autoscaler. It is "" for a tag
+    that code reads through this row."""
 
     name: str
     field: str
@@ -89,6 +91,26 @@ def _read_shards(text: str) -> tuple[int, int] | None:
     return (low, high) if 1 <= low <= high <= SHARDS_MAX else None
 
 
+def _read_rate(text: str) -> float | None:
+    is_number = re.fullmatch(r"[0-9]*\.?[0-9]+", text)
+    return float(text) if is_number and RATE_MIN <= float(text) <= RATE_MAX else None
+
+
+def _read_backoff(text: str) -> Backoff | None:
+    """Reads a range, or one duration for a fixed delay. In a range, each end needs its unit: `1-5m` is ambiguous."""
+    ends = text.split("-")
+    try:
+        low_ms, high_ms = parse_duration_ms(ends[0]), parse_duration_ms(ends[-1])
+    except ValueError:
+        return None
+    is_clear = len(ends) <= 2 and not any(end.strip()[-1].isdigit() for end in ends)
+    return Backoff(low_ms, high_ms) if is_clear and BACKOFF_MS_MIN <= low_ms <= high_ms <= BACKOFF_MS_MAX else None
+
+
+def _read_queue_name(text: str) -> str | None:
+    return text if limits.QUEUE_NAME.fullmatch(text) else None
+
+
 _HINT = threshold(HINT_MAX, "messages")
 _KEY_RULE = f"at most {KMS_KEY_MAX} characters, all of XML 1.0"
 _ENCRYPTS = "[Encrypts the queue's messages](../guides/security.md#encrypt-messages)"
@@ -130,7 +152,20 @@ ATTRIBUTES = {one.name: one for one in (
                    choice({ThroughputLimit.QUEUE: "Queue", ThroughputLimit.GROUP: "Message group"}), Fits.FIFO,
                    "A limit per message group needs deduplication per message group.", "Throughput limit per"),
 )}
+FLOW_TAGS = (
+    RATE := Tag("cqs:rate", "rate", Kind(f"a number of deliveries a second from {RATE_MIN} to {RATE_MAX}", _read_rate),
+                Fits.ALL, "The [most that the whole queue delivers](../guides/flow-control.md#limit-the-rate)."),
+    CONCURRENCY := Tag("cqs:concurrency", "concurrency", threshold(QUOTA_MAX, "messages"), Fits.ALL,
+                       "The [most that are in flight](../guides/flow-control.md#limit-the-concurrency)."),
+    BACKOFF := Tag("cqs:backoff", "backoff", Kind("a range such as 10s-15m, between 1s and 12h", _read_backoff),
+                   Fits.ALL, "The [delay after a visibility timeout](../guides/flow-control.md#back-off)."),
+    MAX_MESSAGES := Tag("cqs:max-messages", "messages_max", threshold(1_000_000_000, "messages"), Fits.ALL,
+                        "The [length at which sends are refused](../guides/flow-control.md#bound-the-length)."),
+    ARCHIVE := Tag("cqs:archive", "archive", Kind("the name of another queue", _read_queue_name), Fits.ALL,
+                   "The queue that [keeps deleted messages](../guides/flow-control.md#keep-deleted-messages)."),
+)
 _TAGS = (
+    *FLOW_TAGS,
     PAUSED := Tag("cqs:paused", "", Kind("true, false, or an end such as 2030-01-31T08:00:00Z", read_pause_end,
                   write_pause_end), Fits.ALL, "[Stops deliveries](../guides/operations.md#pause-a-queue)."),
     POOL := Tag("cqs:pool", "", words("true", "false"), Fits.STANDARD,

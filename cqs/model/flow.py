@@ -1,0 +1,43 @@
+"""A queue's flow controls: the limits on its deliveries and on its length, its back-off, and its archive."""
+
+import msgspec
+
+BACKOFF_MS_MIN, BACKOFF_MS_MAX = 1_000, 43_200_000
+RATE_MIN, RATE_MAX = 0.001, 100_000
+_JITTER_STEPS, _JITTER_STRIDE = 1_024, 633
+"""The stride is the golden ratio's share of the steps, so neighbouring receive numbers get distant jitters."""
+
+
+class Backoff(msgspec.Struct, frozen=True):
+    """Holds the least and the longest delay that follow a visibility timeout."""
+
+    min_ms: int
+    max_ms: int
+
+    def compute_delay_ms(self, receive_count: int, receive_number: int) -> int:
+        """Returns the delay after a message's receive number `receive_count`. It doubles with each receive, and the
+        jitter adds up to a quarter, within `min_ms` and `max_ms`.
+
+        The jitter comes from the lease's receive number, so a stored lease says when its back-off ends."""
+        doubled_ms = self.min_ms << min(receive_count - 1, 20)
+        high_ms = min(self.max_ms, doubled_ms + doubled_ms // 4)
+        low_ms = max(self.min_ms, min(doubled_ms, high_ms - high_ms // 5))
+        return low_ms + (high_ms - low_ms) * (receive_number * _JITTER_STRIDE % _JITTER_STEPS) // _JITTER_STEPS
+
+
+class Flow(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """Holds the flow controls that a queue's tags have set. None stands for a control that is off."""
+
+    rate: float | None = None
+    """The most deliveries a second, over all shards."""
+    concurrency: int | None = None
+    """The most messages in flight, over all shards."""
+    backoff: Backoff | None = None
+    messages_max: int | None = None
+    """The number of messages, in any state, at which sends are refused."""
+    archive: str | None = None
+    """The name of the queue, in the same account, to which a delete moves its message."""
+
+    @property
+    def limits_deliveries(self) -> bool:
+        return bool(self.rate or self.concurrency)
