@@ -22,6 +22,9 @@ It delivers as many of one group as it can, then of the next. A group that has h
 whose messages return in one step go there in the order of those messages. A pool is a standard shard that serves its
 tenants and their zones in turns (`cqs.cache.memory.pointers`), and a zone's messages by priority, vesting time (when
 they became ready) and address.
+
+Back-off. The calls that end leases take a `BackoffRule`. With one, a message whose lease ends is delayed first, and on
+a FIFO shard it goes on holding up its group.
 """
 
 from collections.abc import Sequence
@@ -31,6 +34,7 @@ from typing import Protocol
 import msgspec
 
 from cqs.cache.overflow import Overflow
+from cqs.model.flow import Backoff
 from cqs.model.invocation import Invocation
 from cqs.model.message import Message
 from cqs.model.pool import Pool, Selection
@@ -125,6 +129,19 @@ class Ticket(msgspec.Struct, frozen=True, gc=False):
     receive_number: int
 
 
+class BackoffRule(msgspec.Struct, frozen=True):
+    """Says how long a message is delayed when its lease ends. One that was received `receives_max` times is not
+    delayed, since its next take moves it to the dead-letter queue; 0 = no such queue."""
+
+    backoff: Backoff
+    receives_max: int = 0
+
+    def compute_delay_ms(self, receive_count: int, receive_number: int) -> int:
+        if not receive_count or 0 < self.receives_max <= receive_count:
+            return 0
+        return self.backoff.compute_delay_ms(receive_count, receive_number)
+
+
 class TakeRequest(msgspec.Struct, frozen=True, kw_only=True):
     """Describes what a receive asks of the cache. An empty `request_id` turns replays off. On a FIFO shard it is the
     ReceiveRequestAttemptId: a repeat within `replay_ms` returns the same messages and receive numbers and restarts
@@ -147,6 +164,11 @@ class TakeRequest(msgspec.Struct, frozen=True, kw_only=True):
     invocations: tuple[Invocation | None, ...] = ()
     """The calls that get equal shares of `count_max`, in order. They need a visibility timeout and no `request_id`. A
     retry comes alone, and gets only what an earlier attempt still holds, if any (`cqs.cache.memory.attempts`)."""
+    interval_us: int = 0
+    """The time between two deliveries under the queue's rate (`cqs.cache.pace`), or 0 if it has none."""
+    paced_us: int = 0
+    """The last slot of that rate that the queue's other shards have used."""
+    backoff: BackoffRule | None = None
 
     @property
     def retry(self) -> Invocation | None:
@@ -196,7 +218,10 @@ class Taken(msgspec.Struct, frozen=True, kw_only=True):
     residency: Residency = Residency.READY
     """If not READY, nothing was taken and the store has to answer."""
     is_over_limit: bool = False
-    """`in_flight_max` messages are in flight; nothing was taken."""
+    """`in_flight_max` messages are in flight, or the queue's rate allows no delivery yet; nothing was taken."""
+    wait_ms: int | None = None
+    """If nothing was received although messages are ready, and the queue's or a tenant's rate may be the cause: when to
+    take again. Nothing announces that time."""
     is_outdated: bool = False
     """The shard has older settings than `pool_version`, or disagrees on whether it is a pool; nothing was taken."""
     is_low: bool = False
@@ -241,6 +266,8 @@ class Revealed(msgspec.Struct, frozen=True):
     """How many messages of a pool a rate no longer holds back, at most."""
     is_check_due: bool = False
     """The shard is partial, and CHECK_MS have passed or a put has just begun its overflow."""
+    backed_off: int = 0
+    """How many messages have left flight for a back-off."""
 
 
 class KeyClaim(msgspec.Struct, frozen=True):
@@ -296,6 +323,8 @@ class ShardSummary(msgspec.Struct, frozen=True):
     window: Window | None = None
     """The window of a partial shard, or None for a whole shard. Once a partial shard is ready, `counts` include its
     overflow."""
+    paced_us: int = 0
+    """The last slot of its queue's rate that the shard has used (`cqs.cache.pace`), or 0."""
 
     @property
     def is_counted(self) -> bool:
@@ -312,7 +341,7 @@ class ShardSummary(msgspec.Struct, frozen=True):
     def with_overflow(self, overflow: Overflow, capacity: int | None, grouped: int) -> ShardSummary:
         window = Window(self.counts, overflow, capacity, grouped)
         counts = window.add_overflow() if self.state.residency is Residency.READY else self.counts
-        return ShardSummary(self.state, counts, self.stranded, window)
+        return ShardSummary(self.state, counts, self.stranded, window, self.paced_us)
 
 
 class QueueCache(Protocol):
@@ -349,7 +378,8 @@ class QueueCache(Protocol):
         """Adds messages as ready, delayed (`visible_ms` in the future) or, with a lease, in flight; returns the
         residency. Skips known and removed addresses: of two leases of a message the first wins, and later takes get
         higher numbers than both. Works while Initializing. Does nothing on an absent shard (the fill will find the
-        message) or on one with another `epoch` (None = any), where it returns ABSENT.
+        message) or on one with another `epoch` (None = any), where it returns ABSENT. Here and in `fill`, a lease that
+        has ended on the way is left to `reveal`, which knows the back-off.
 
         Messages go to the overflow while the shard has `window` ready ones or is at its capacity, or while older ones
         wait there (`cqs.cache.memory.overflow`). If `window` is 0, they go there only behind older messages, and are
@@ -373,7 +403,14 @@ class QueueCache(Protocol):
         `visibility_ms` 0 the messages are counted and become ready again at once.
 
         A FIFO shard with delayed messages first reveals what is due, or one that was put after its delay would
-        overtake them. If those are REVEALED_MAX, there may be more, and nothing is taken."""
+        overtake them. If those are REVEALED_MAX, there may be more, and nothing is taken.
+
+        Each received message uses a slot of the rate, if there is one. Replays, dead and expired messages use none."""
+
+    async def lock(self, shard: Shard, token: int, hold_ms: int) -> bool:
+        """Takes the lock that is kept with this shard for `hold_ms`, and returns False if another token has it. With
+        `hold_ms` 0 it releases the lock, and returns whether no other token has had it meanwhile. The lock stops no
+        other call, and the shard need not be present."""
 
     async def forget_takes(self, shard: Shard, invocations: Sequence[Invocation]) -> None:
         """Forgets what these calls of one take have got, since they deliver none of it. Their next take would otherwise
@@ -385,11 +422,13 @@ class QueueCache(Protocol):
         come back empty; a waiting request is registered there as it would be. One step for each cache server; takes
         nothing."""
 
-    async def hide(self, shard: Shard, ticket: Ticket, until_ms: int, may_shorten: bool = True) -> Outcome:
-        """Changes when an in-flight message becomes visible; `until_ms` ≤ now makes it ready at once. On a standard
-        shard the newest lease may do so even after it has expired (SQS); STALE for an older lease, and on a FIFO shard
-        for any expired one, and in a pool for a delayed message. Voids the replay of the take that gave the ticket.
-        Unless `may_shorten`, a message that is hidden for longer stays so."""
+    async def hide(
+        self, shard: Shard, ticket: Ticket, until_ms: int, may_shorten: bool = True, backoff: BackoffRule | None = None
+    ) -> Outcome:
+        """Changes when the lease of an in-flight message ends; `until_ms` ≤ now ends it at once. On a standard shard
+        the newest lease may do so even after it has expired (SQS); STALE for an older lease, for a delayed message, and
+        on a FIFO shard for any expired lease. Voids the replay of the take that gave the ticket. Unless `may_shorten`,
+        a message that is hidden for longer stays so."""
 
     async def adopt(self, shard: Shard, leased: Entry, number: int) -> Outcome:
         """Puts a message in flight under a lease that was given from the store. STALE unless its receive number is
@@ -416,13 +455,13 @@ class QueueCache(Protocol):
     async def filter_removed(self, shard: Shard, addresses: Sequence[int]) -> list[int]:
         """Returns the addresses that a tombstone keeps out of the shard."""
 
-    async def reveal(self, shard: Shard, retention_ms: int, limit: int) -> Revealed:
+    async def reveal(self, shard: Shard, retention_ms: int, limit: int, backoff: BackoffRule | None = None) -> Revealed:
         """Makes in-flight and delayed messages ready that are due, and drops messages past their retention from the
         head of the ready ones. Touches at most `limit` messages; the cost depends only on what is due."""
 
     async def redelay(self, shard: Shard, delay_ms: int) -> None:
-        """Makes every delayed message of a FIFO shard visible at its sent time + `delay_ms`: there, a changed
-        DelaySeconds applies to messages already sent (SQS)."""
+        """Makes every delayed message of a FIFO shard that was never received visible at its sent time + `delay_ms`:
+        there, a changed DelaySeconds applies to messages already sent (SQS)."""
 
     async def peek(self, shard: Shard, state: State, after: int | None, limit: int) -> Page:
         """Lists the messages in one state with addresses above `after`, in address order; changes and counts

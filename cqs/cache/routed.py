@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Iterable, Sequence
 
 from cqs.cache.interface import (
     Backlog,
+    BackoffRule,
     Counts,
     Entry,
     KeyClaim,
@@ -83,6 +84,10 @@ class RoutedCache:
         server, shard, _ = self._route(shard)
         return await server.cache.take(shard, request)
 
+    async def lock(self, shard: Shard, token: int, hold_ms: int) -> bool:
+        server, shard, _ = self._route(shard)
+        return await server.cache.lock(shard, token, hold_ms)
+
     async def forget_takes(self, shard: Shard, invocations: Sequence[Invocation]) -> None:
         server, shard, _ = self._route(shard)
         await server.cache.forget_takes(shard, invocations)
@@ -98,9 +103,11 @@ class RoutedCache:
             empty.update(*await _gather_reached(list_empty(*part) for part in self._split_by_server(shards).items()))
         return {shard: shard in replaying for shard in shards if shard not in empty}
 
-    async def hide(self, shard: Shard, ticket: Ticket, until_ms: int, may_shorten: bool = True) -> Outcome:
+    async def hide(
+        self, shard: Shard, ticket: Ticket, until_ms: int, may_shorten: bool = True, backoff: BackoffRule | None = None
+    ) -> Outcome:
         server, shard, _ = self._route(shard)
-        return await server.cache.hide(shard, ticket, until_ms, may_shorten)
+        return await server.cache.hide(shard, ticket, until_ms, may_shorten, backoff)
 
     async def adopt(self, shard: Shard, leased: Entry, number: int) -> Outcome:
         server, shard, _ = self._route(shard)
@@ -126,9 +133,9 @@ class RoutedCache:
         server, shard, _ = self._route(shard)
         return await server.cache.filter_removed(shard, addresses)
 
-    async def reveal(self, shard: Shard, retention_ms: int, limit: int) -> Revealed:
+    async def reveal(self, shard: Shard, retention_ms: int, limit: int, backoff: BackoffRule | None = None) -> Revealed:
         server, shard, _ = self._route(shard)
-        return await server.cache.reveal(shard, retention_ms, limit)
+        return await server.cache.reveal(shard, retention_ms, limit, backoff)
 
     async def redelay(self, shard: Shard, delay_ms: int) -> None:
         server, shard, _ = self._route(shard)

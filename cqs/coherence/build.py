@@ -24,6 +24,7 @@ from cqs.coherence.paths.pop_path import PopPath
 from cqs.coherence.paths.read_ahead import ReadAhead
 from cqs.coherence.paths.read_path import ReadPath
 from cqs.coherence.paths.shard_router import ShardRouter
+from cqs.coherence.paths.shared_limits import SharedLimits
 from cqs.coherence.paths.transfer import StandaloneTransfer, Transfer
 from cqs.coherence.paths.write_path import StandaloneWritePath, WritePath
 from cqs.coherence.queues.activity import Activity, StandaloneActivity
@@ -33,6 +34,7 @@ from cqs.coherence.recovery.handoff import Handoff
 from cqs.coherence.recovery.late_receives import LateReceives
 from cqs.coherence.recovery.lost_leases import LostLeases
 from cqs.coherence.recovery.pages import Pages
+from cqs.coherence.recovery.rate_shares import RateShares
 from cqs.coherence.recovery.repair import Repair
 from cqs.coherence.recovery.searches import Searches
 from cqs.coherence.recovery.suspect_cache import SuspectCache
@@ -223,6 +225,7 @@ class Coherence:
             filler=filler,
             fallback=fallback,
             searches=Searches(shared, activity=activity, filler=filler, pages=pages, fallback=fallback),
+            shares=RateShares(shared),
             retries=retries,
         )
 
@@ -277,6 +280,7 @@ class Coherence:
             lost_leases=lost,
             suspect=suspect,
             without_cache=uncached,
+            limits=SharedLimits(shared, filler=filler, idle=idle, releases=releases),
             late=late,
             read_ahead=ReadAhead(shared, epochs=epochs, retries=retries),
             faults=faults,

@@ -69,8 +69,8 @@ class Entries(Mechanism):
 
 
 def to_entry(queue: Queue, stored: Stored, now_ms: int) -> Entry:
-    """Builds an entry without content, in flight until its lease expires. An expired lease still counts as a
-    receive."""
+    """Builds an entry without content, in flight until its lease expires, and then delayed for its back-off. An
+    expired lease still counts as a receive."""
     entry = Entry(address=stored.address, sent_ms=stored.sent_ms, group=stored.group, sequence=stored.sequence)
     lease = stored.lease
     if queue.pool is not None:
@@ -82,12 +82,23 @@ def to_entry(queue: Queue, stored: Stored, now_ms: int) -> Entry:
         if lease.hidden_until_ms > now_ms:
             entry.state, entry.visible_ms = to_state(queue, lease), lease.hidden_until_ms
             return entry
+        if queue.flow is not None and (free_ms := compute_free_ms(queue, lease)) > now_ms:
+            entry.state, entry.visible_ms = State.DELAYED, free_ms
+            return entry
     delayed_until_ms = _delayed_until_ms(queue, stored.sent_ms, stored.visible_ms)
     if lease is None and delayed_until_ms > now_ms:
         entry.state, entry.visible_ms = State.DELAYED, delayed_until_ms
     elif lease is None and queue.settings.is_fifo:
         entry.visible_ms = delayed_until_ms  # The cache's clock, which may be behind, ends all delays of a group.
     return entry
+
+
+def compute_free_ms(queue: Queue, lease: Lease) -> int:
+    """Returns when a message with this last lease may be received again: at the end of the lease and its back-off."""
+    backoff = queue.flow and queue.flow.backoff
+    if not backoff or not lease.receive_count or to_state(queue, lease) is State.DELAYED:
+        return lease.hidden_until_ms
+    return lease.hidden_until_ms + backoff.compute_delay_ms(lease.receive_count, lease.receive_number)
 
 
 def to_state(queue: Queue, lease: Lease) -> State:

@@ -21,6 +21,7 @@ from bisect import bisect_left, bisect_right, insort
 from collections import OrderedDict
 from collections.abc import Collection, Iterator, Mapping
 
+from cqs.cache.interface import BackoffRule
 from cqs.errors import QueueDoesNotExist
 from cqs.model.layout import derive_uid
 from cqs.model.queue import GENERATION_BITS, Queue, QueueName, name_of_arn
@@ -98,6 +99,12 @@ class Registry:
         """Returns after how many receives a message goes to the dead-letter queue; 0 means never."""
         redrive = queue.settings.redrive
         return 0 if redrive is None or self.dead_letter_queue(queue) is None else redrive.receive_count_max
+
+    def build_backoff(self, queue: Queue) -> BackoffRule | None:
+        """Returns the queue's back-off as the cache takes it, or None if it has none."""
+        if queue.flow is None or queue.flow.backoff is None:
+            return None
+        return BackoffRule(queue.flow.backoff, self.get_receives_max(queue))
 
     def get_newest(self, queue: Queue) -> Queue:
         """Returns the newest version of the queue that this node knows; the one given if it is gone."""

@@ -37,7 +37,3 @@ class Flow(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The number of messages, in any state, at which sends are refused."""
     archive: str | None = None
     """The name of the queue, in the same account, to which a delete moves its message."""
-
-    @property
-    def limits_deliveries(self) -> bool:
-        return bool(self.rate or self.concurrency)

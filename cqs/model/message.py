@@ -6,6 +6,8 @@
         delay  ▼            │  └──────── reveal ◄─────────┤ timeout expires, or visibility set to 0
             delayed ────────┘  (due)                      └─► dead-letter queue after too many receives
 
+On a queue with a back-off, a message whose timeout ends is delayed before it is ready again.
+
 A message is in exactly one of the states ready, delayed and in flight. Each transition is one atomic operation of the
 cache; the store knows only "present" and "gone". The garbage collector does not track these structs (`gc=False`): they
 contain no cycles, and it must not scan a million of them.

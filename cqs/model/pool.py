@@ -69,6 +69,11 @@ class Pool(msgspec.Struct, frozen=True, kw_only=True):
             bool(own.is_paused),
         )
 
+    def is_limited(self, tenant: str) -> bool:
+        """Returns whether a pause or a limit may hold up the tenant's messages."""
+        limits = self.get_limits(tenant)
+        return bool(limits.is_paused or limits.concurrency or limits.rate or self.zone_concurrency)
+
     @property
     def may_block(self) -> bool:
         """Returns whether a message in flight can hold up others."""

@@ -187,6 +187,11 @@ class Queue(msgspec.Struct, frozen=True, kw_only=True, gc=False):
         return not self.settings.is_fifo and self.pool is None and self.layout is None
 
     @property
+    def is_limited(self) -> bool:
+        """Returns whether it has a rate or a concurrency."""
+        return self.flow is not None and bool(self.flow.rate or self.flow.concurrency)
+
+    @property
     def pool_version(self) -> int:
         """Returns the version of the pool's settings, or 0 if it is no pool."""
         return 0 if self.pool is None else self.pool.version

@@ -3,21 +3,25 @@
     choose a shard ──► take ──► received too often? to the dead-letter queue ──► lease ──► receipt handles
 
 A pop is a receive that deletes the messages instead of leasing them (`cqs.coherence.paths.pop_path`), and moves none to
-a dead-letter queue. A poll of a paused queue takes nothing.
+a dead-letter queue. A poll of a paused queue takes nothing. A queue's rate, concurrency and back-off are part of
+the take.
 """
 
 import asyncio
+import math
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from functools import partial
 from time import perf_counter_ns
 
 import msgspec
 
+from cqs.cache import pace
 from cqs.cache.interface import Received, Taken, TakeRequest
 from cqs.coherence.paths import pop_path
 from cqs.coherence.paths.read_path import FromStore
 from cqs.errors import Overloaded, ServiceUnavailable, UnsupportedOperation
 from cqs.model import limits
+from cqs.model.flow import Flow
 from cqs.model.invocation import Invocation
 from cqs.model.message import Message
 from cqs.model.queue import Queue
@@ -88,6 +92,13 @@ class Polled(msgspec.Struct, frozen=True):
     turn."""
     superseded: Collection[int] = ()
     """The numbers of the receives whose retry has come. They have got nothing, and must end."""
+    wait_ms: int | None = None
+    """When to poll again, if a rate holds messages back."""
+
+    @property
+    def must_repeat(self) -> bool:
+        """Whether messages may become deliverable without a wake-up."""
+        return self.is_from_store or self.is_over_limit or self.wait_ms is not None
 
 
 _PollShard = Callable[[Engine, Queue, ReceiveRequest, TakeRequest], Awaitable[Polled]]
@@ -119,6 +130,8 @@ def poll(
         pool_version=queue.pool_version,
         invocations=invocations if request.turns == 1 else invocations[:1],
     )
+    if queue.flow is not None:
+        take = _add_controls(engine, queue, queue.flow, take)
     poll_shard: _PollShard = _poll_shard
     if request.is_pop or queue.is_single_delivery:
         if request.needs_lease:
@@ -138,6 +151,15 @@ def poll(
     return _poll_any_shard(engine, queue, request, take, poll_shard, will_wait, woken_for)
 
 
+def _add_controls(engine: Engine, queue: Queue, flow: Flow, take: TakeRequest) -> TakeRequest:
+    return msgspec.structs.replace(
+        take,
+        in_flight_max=flow.concurrency or take.in_flight_max,
+        interval_us=pace.compute_interval_us(flow.rate) if flow.rate else 0,
+        backoff=engine.registry.build_backoff(queue),
+    )
+
+
 async def _report_paused() -> Polled:
     return Polled([])
 
@@ -153,7 +175,7 @@ async def _poll_any_shard(
 ) -> Polled:
     """Polls the shards of a queue until one delivers. A short poll gives up when others were faster on a shard that had
     messages. A waiting one tries all such shards, since only its take registers it there. A retry must first find the
-    shard of its attempt."""
+    shard of its attempt. Under a limit, the first shard is drawn, since refused polls would upset any turns."""
     router = engine.coherence.router
 
     async def ask(shard: Queue) -> Polled:
@@ -163,19 +185,25 @@ async def _poll_any_shard(
         return polled
 
     first = None if take.request_id or take.retry else router.pick(queue, woken_for)
+    if first is not None and queue.is_limited:
+        first = queue.with_shard(engine.rng.randrange(queue.readable_count))
     result = Polled([]) if first is None else await ask(first)
-    if result.deliveries or result.superseded or will_wait:
+    if result.deliveries or result.superseded or will_wait or _is_queue_held(result):
         return result
     for shard in await router.find_ready(queue, take, woken_for):
         polled = await ask(shard)
-        if polled.deliveries or polled.superseded:
+        if polled.deliveries or polled.superseded or _is_queue_held(polled):
             return polled
-        if polled.is_from_store or polled.is_over_limit:
-            result = polled
+        if polled.must_repeat:
+            result = min(polled, result, key=lambda one: math.inf if one.wait_ms is None else one.wait_ms)
         elif not request.is_waiting:
             break
-    is_registered = request.is_waiting and not (result.is_from_store or result.is_over_limit)
-    return msgspec.structs.replace(result, is_registered=is_registered)
+    return msgspec.structs.replace(result, is_registered=request.is_waiting and not result.must_repeat)
+
+
+def _is_queue_held(polled: Polled) -> bool:
+    """Returns whether no other shard would deliver either, and a timer will bring the receive back."""
+    return polled.is_over_limit and polled.wait_ms is not None
 
 
 async def _poll_shard(engine: Engine, queue: Queue, request: ReceiveRequest, take: TakeRequest) -> Polled:
@@ -301,8 +329,8 @@ def _limit_takes(engine: Engine) -> Iterator[None]:
 
 
 def _report_nothing(take: TakeRequest, taken: Taken) -> Polled:
-    is_empty = not (taken.is_over_limit or taken.dead)
-    return Polled([], is_over_limit=taken.is_over_limit, is_registered=take.is_waiting and is_empty)
+    is_registered = take.is_waiting and not (taken.is_over_limit or taken.dead) and taken.wait_ms is None
+    return Polled([], is_over_limit=taken.is_over_limit, is_registered=is_registered, wait_ms=taken.wait_ms)
 
 
 def _weigh(taken: Sequence[Received]) -> int:

@@ -46,9 +46,9 @@ async def receive(
 ) -> list[Delivery]:
     """Receives messages, and waits for some if it is a long poll. Returns up to `count_max` messages, now hidden; [] if
     none came in time, the client disconnected, or `is_still_wanted`, called after each wait and before a pop deletes,
-    returned False. Raises OverLimit (short poll, standard queue), QueueDoesNotExist if the queue is deleted meanwhile,
-    RequestThrottled if too many receives of the account wait, Overloaded, StoreUnavailable, and what `is_still_wanted`
-    raises; a pop also OutcomeUnknown, UnsupportedOperation."""
+    returned False. Raises OverLimit (short poll, standard queue without a concurrency), QueueDoesNotExist if the queue
+    is deleted meanwhile, RequestThrottled if too many receives of the account wait, Overloaded, StoreUnavailable, and
+    what `is_still_wanted` raises; a pop also OutcomeUnknown, UnsupportedOperation."""
     shares = await receive_for_all(engine, queue, request, 1, is_still_wanted, on_disconnect, may_wait=True)
     return shares[0] if shares else []
 
@@ -64,7 +64,9 @@ def is_joinable(engine: Engine, queue: Queue, request: ReceiveRequest, count: in
     empty."""
     if not engine.tuning.is_local and (count == 1 or engine.waiters.count(queue.uid)):
         return False
-    return queue.layout is None and not (request.attempt_id or queue.is_single_delivery)
+    return queue.layout is None and not (
+        request.attempt_id or queue.is_single_delivery or (queue.flow and queue.is_limited)
+    )
 
 
 async def receive_for_all(
@@ -123,7 +125,7 @@ async def receive_for_all(
         if not deliveries and wait_ms:
             wait_ms = engine.waiters.limit_wait_ms(wait_ms)
             deliveries = await _wait(engine, queue, request, wait_ms, is_still_wanted, on_disconnect, is_empty)
-        elif polled.is_over_limit and not queue.settings.is_fifo:
+        elif polled.is_over_limit and _is_refused(queue, polled):
             raise OverLimit(f"Too many messages in flight; the limit is {engine.tuning.in_flight_max} a queue.")
     except Exception:
         engine.metrics.unserved.record(queue, engine.clock.monotonic_s())
@@ -144,6 +146,11 @@ async def receive_for_all(
     while deliveries:
         shares[len(shares)], deliveries = deliveries[:each], deliveries[each:]
     return shares
+
+
+def _is_refused(queue: Queue, polled: Polled) -> bool:
+    """Returns whether a poll that is over a limit gets SQS's error. A limit that a tag has set gives none."""
+    return not (queue.settings.is_fifo or (queue.flow and queue.flow.concurrency)) and polled.wait_ms is None
 
 
 async def _watch(
@@ -216,11 +223,11 @@ def _may_have_paused(engine: Engine, queue: Queue, asked_ms: int) -> bool:
 
 
 def _is_known_empty(engine: Engine, queue: Queue, request: ReceiveRequest) -> bool:
-    """Returns whether a long poll may sleep without asking the cache. Never where one message can hold up others, nor
-    for a retry, whose messages are in flight, nor for a pop, which its poll may refuse."""
+    """Returns whether a long poll may sleep without asking the cache. Never where one message can hold up others, as
+    under a limit, nor for a retry, whose messages are in flight, nor for a pop, which its poll may refuse."""
     return (
         engine.waiters.is_known_empty(queue.uid, engine.clock.monotonic_s())
-        and not (is_routed_by_group(queue) or request.is_pop or queue.is_single_delivery)
+        and not (is_routed_by_group(queue) or request.is_pop or queue.is_single_delivery or queue.is_limited)
         and not any(one and one.is_repeat for one in request.invocations)
         and engine.coherence.read_path.gets_wakeups(queue)
     )
@@ -230,6 +237,14 @@ def _schedule_poll(engine: Engine, queue: Queue) -> None:
     """Has one of the queue's waiting receives poll soon, since they can't rely on a wake-up."""
     pause_s = engine.coherence.read_path.without_cache.searches.compute_pause_s(queue)
     engine.waiters.wake_within(queue.uid, max(POLL_S, pause_s))
+
+
+def _may_hide_more(engine: Engine, queue: Queue) -> bool:
+    """Returns whether the queue may have messages for which no receive is woken."""
+    if queue.flow is not None and queue.is_limited:
+        return True
+    may_pace = queue.pool is not None and bool(queue.pool.tenant_rate or queue.pool.tenants)
+    return may_pace or not engine.coherence.read_path.gets_wakeups(queue)
 
 
 async def _wait(
@@ -243,7 +258,8 @@ async def _wait(
 ) -> list[Delivery]:
     """Polls and sleeps in turn, until messages arrive or the wait is over. A wake-up that this receive does not use is
     passed on. While this node gets no wake-ups, a receive that finds messages also wakes the next receive, since there
-    may be more. With `is_empty`, it sleeps before its first poll."""
+    may be more. So does a receive under a limit, whose timer may have been the only one. With `is_empty`, it sleeps
+    before its first poll."""
     clock, read_path = engine.clock, engine.coherence.read_path
     deadline_s = clock.monotonic_s() + wait_ms / 1000
     request = msgspec.structs.replace(request, is_waiting=True)
@@ -265,12 +281,13 @@ async def _wait(
             else:
                 polling = poll(engine, current, request, is_still_wanted, woken_for=woken_for)
                 polled, _ = await _watch(engine, current, request, polling)
-            owes_wakeup = bool(polled.deliveries) and not read_path.gets_wakeups(current)
+            owes_wakeup = polled.wait_ms is not None or (bool(polled.deliveries) and _may_hide_more(engine, current))
             left_s = deadline_s - clock.monotonic_s()
             if polled.deliveries or polled.superseded or left_s <= 0 or waiter.is_over:
                 return polled.deliveries
-            must_poll = polled.is_from_store or polled.is_over_limit
-            if must_poll:
+            if polled.wait_ms is not None:
+                engine.waiters.wake_within(current.uid, polled.wait_ms / 1_000)
+            if must_poll := polled.must_repeat:
                 _schedule_poll(engine, current)
             sleep_s = min(left_s, paused_ms / 1_000) if paused_ms > 0 else left_s  # Nothing announces a pause's end.
             owes_wakeup = True

@@ -167,10 +167,10 @@ async def reveal(engine: Engine, shard: Shard) -> bool:
     if queue is None:
         await engine.coherence.registry_sync.drop_unknown(shard)
         return False
-    revealed = await engine.cache.reveal(shard, queue.settings.retention_ms, MESSAGES_MAX)
-    freed = (
-        revealed.visible + revealed.unblocked + (len(revealed.expired) if queue.settings.is_fifo or queue.pool else 0)
-    )
+    backoff = engine.registry.build_backoff(queue)
+    revealed = await engine.cache.reveal(shard, queue.settings.retention_ms, MESSAGES_MAX, backoff)
+    freed = revealed.visible + revealed.unblocked + revealed.backed_off
+    freed += len(revealed.expired) if queue.settings.is_fifo or queue.pool else 0
     if freed:
         engine.waiters.ready_shards.add(queue)
         engine.waiters.wake(queue.uid, freed, queue.shard)
@@ -179,4 +179,4 @@ async def reveal(engine: Engine, shard: Shard) -> bool:
     if revealed.visible:
         engine.listener.revealed(queue, revealed.visible)
     engine.coherence.expiry.schedule(queue, revealed.expired)
-    return revealed.visible + len(revealed.expired) >= MESSAGES_MAX
+    return revealed.visible + revealed.backed_off + len(revealed.expired) >= MESSAGES_MAX

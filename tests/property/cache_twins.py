@@ -47,7 +47,7 @@ class Twins:
         answers = [self._relative(taken, base) for taken, base in zip((one, two), self._bases or (0, 0), strict=True)]
         assert answers[0] == answers[1]
         assert (one.expired, one.residency, one.is_over_limit) == (two.expired, two.residency, two.is_over_limit)
-        assert one.is_low == two.is_low
+        assert (one.is_low, one.wait_ms) == (two.is_low, two.wait_ms)
         return answers[0]
 
     def known(self, addresses: list[int]) -> list[tuple[object, ...] | None]:

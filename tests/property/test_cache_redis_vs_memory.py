@@ -17,6 +17,7 @@ from msgspec.structs import replace
 
 from cqs.cache.interface import (
     TOMBSTONE_MS,
+    BackoffRule,
     Entry,
     KeyClaim,
     Outcome,
@@ -29,8 +30,10 @@ from cqs.cache.interface import (
 )
 from cqs.cache.memory.cache import MemoryCache
 from cqs.cache.overflow import Overflow
+from cqs.cache.pace import compute_interval_us
 from cqs.cache.redis.cache import RedisCache
 from cqs.model import ids
+from cqs.model.flow import Backoff
 from cqs.model.pool import Pool, Selection, TenantLimits, pack_sequence
 from cqs.model.sharding.shard import Shard
 from cqs.testing.clock import ManualClock
@@ -41,7 +44,7 @@ from tests.support.redis_server import RedisProcess, server_at
 
 pytestmark = needs("redis-server")
 
-TIMES = st.sampled_from([0, 1, 500, 1_000, 1_001, 5_000, 30_000])
+TIMES = st.sampled_from([0, 1, 15, 500, 1_000, 1_001, 5_000, 30_000])
 REQUESTS = st.builds(
     TakeRequest,
     count_max=st.integers(1, 5),
@@ -72,6 +75,8 @@ class TwinMachine(RuleBasedStateMachine):
     retention_ms = 60_000
     window = 0
     pool: Pool | None = None
+    interval_us = 0
+    backoff: BackoffRule | None = None
     process: ClassVar[RedisProcess]
 
     def __init__(self) -> None:
@@ -157,11 +162,15 @@ class TwinMachine(RuleBasedStateMachine):
     def take(self, request: TakeRequest) -> None:
         request = replace(request, count_max=request.count_max * self.scale, retention_ms=self.retention_ms)
         request = replace(request, pool_version=self.pool.version if self.pool else 0)
+        request = replace(request, interval_us=self.interval_us, backoff=self.backoff)
+        ledger = self.twins.caches[0]._shards[self.shard].ledger
+        self.had_windows = self.pool is not None and len(ledger.zones.pointers.rate_windows) > 0
         found = self.twins.call(lambda cache: cache.find_ready([self.shard], request))
 
         async def take(cache: QueueCache) -> Taken:
             taken = await cache.take(self.shard, request)
-            assert bool(found) == (taken != Taken(received=[])) or taken == Taken(received=[], is_low=True)
+            is_empty = taken == Taken(received=[])
+            assert bool(found) != is_empty or taken == Taken(received=[], is_low=True) or self.is_timed(taken)
             return taken
 
         self.last = self.twins.take(take)
@@ -169,12 +178,19 @@ class TwinMachine(RuleBasedStateMachine):
         assert is_replay == found.get(self.shard, False)
         self.handed += [received.ticket for received in self.last]
 
+    def is_timed(self, taken: Taken) -> bool:
+        """Whether `find_ready` can't foresee this empty take: it knows neither the queue's rate nor what is left when a
+        FIFO shard's ended leases have backed off, or a pool's rate windows have closed."""
+        is_unforeseen = (self.interval_us and taken.wait_ms) or (self.is_fifo and self.backoff) or self.had_windows
+        return bool(is_unforeseen) and not (taken.received or taken.dead or taken.expired)
+
     @precondition(lambda self: self.handed)
     @rule(data=st.data(), for_ms=TIMES, may_shorten=st.booleans())
     def hide(self, data: st.DataObject, for_ms: int, may_shorten: bool) -> None:
         ticket = data.draw(st.sampled_from(self.handed[-8:]))
         until_ms = self.clock.now_ms() + for_ms
-        self.twins.tell(lambda cache, tickets: cache.hide(self.shard, tickets[0], until_ms, may_shorten), ticket)
+        words = until_ms, may_shorten, self.backoff
+        self.twins.tell(lambda cache, tickets: cache.hide(self.shard, tickets[0], *words), ticket)
 
     @precondition(lambda self: self.handed and self.addresses)
     @rule(data=st.data(), for_ms=TIMES, is_given_back=st.booleans())
@@ -228,9 +244,9 @@ class TwinMachine(RuleBasedStateMachine):
 
     @rule(limit=st.sampled_from([1, 2, 1_000]))
     def reveal(self, limit: int) -> None:
-        one, two = self.twins.ask(lambda cache: cache.reveal(self.shard, self.retention_ms, limit))
+        one, two = self.twins.ask(lambda cache: cache.reveal(self.shard, self.retention_ms, limit, self.backoff))
         assert (one.visible, one.expired, one.unblocked) == (two.visible, two.expired, two.unblocked)
-        assert one.next_ms == two.next_ms
+        assert (one.next_ms, one.backed_off) == (two.next_ms, two.backed_off)
         self.same_work()
 
     @precondition(lambda self: self.is_fifo)
@@ -257,6 +273,7 @@ class TwinMachine(RuleBasedStateMachine):
             assert all(each.head_ms is None or (each.oldest_ms or inf) <= each.head_ms for each in (one, two))
             one = msgspec.structs.replace(one, oldest_ms=two.oldest_ms)
         assert (one, none, also_none) == (two, 0, 0)
+        assert summaries[0].paced_us == summaries[1].paced_us
 
     def same_work(self) -> None:
         one, two = self.twins.ask(lambda cache: cache.next_vesting_ms())
@@ -288,7 +305,7 @@ OWN_LIMITS = st.builds(
     TenantLimits,
     weight=st.none() | st.integers(1, 3),
     concurrency=st.none() | LIMITS,
-    rate=st.none() | LIMITS,
+    rate=st.sampled_from([None, 0, 1, 2, 150]),
     is_paused=st.sampled_from([None, None, True]),
 )
 POOLS = st.builds(
@@ -406,6 +423,43 @@ class FifoWindowTwins(WindowTwins):
     is_fifo = True
 
 
+class FlowTwins(TwinMachine):
+    """The queue's rate and back-off change at any time. The requests bring a concurrency."""
+
+    interval_us = compute_interval_us(150)
+    backoff = BackoffRule(Backoff(1_000, 6_000))
+
+    @rule(rate=st.sampled_from([0, 0.1, 2, 150, 5_000]))
+    def set_rate(self, rate: float) -> None:
+        self.interval_us = rate and compute_interval_us(rate)
+
+    @rule(max_ms=st.sampled_from([0, 1_000, 6_000, 60_000]), receives_max=st.sampled_from([0, 2]))
+    def set_backoff(self, max_ms: int, receives_max: int) -> None:
+        self.backoff = BackoffRule(Backoff(1_000, max_ms), receives_max) if max_ms else None
+
+    @rule(delay_ms=TIMES, group=GROUPS)
+    def put_backing_off(self, delay_ms: int, group: int) -> None:
+        entry = self.leased(delay_ms, group)
+        entry.state = State.DELAYED
+        self.twins.call(lambda cache: cache.put(self.shard, [copy(entry)]))
+
+    @rule(token=st.integers(1, 2), hold_ms=st.sampled_from([0, 30_000]))
+    def lock(self, token: int, hold_ms: int) -> None:
+        self.twins.call(lambda cache: cache.lock(self.shard, token, hold_ms))
+
+
+class FifoFlowTwins(FlowTwins):
+    is_fifo = True
+
+
+class TenantFlowTwins(FlowTwins, TenantTwins):
+    pass
+
+
+class PoolFlowTwins(FlowTwins, PoolTwins):
+    pass
+
+
 def test_remove_repeated_after_its_tombstone_changes_only_the_estimate_of_the_overflow():
     machine = WindowTwins()
     try:
@@ -438,3 +492,8 @@ TestPool = PoolTwins.TestCase
 TestPool.settings = settings(_SETTINGS, max_examples=60, stateful_step_count=60)
 TestWindow, TestFifoWindow = WindowTwins.TestCase, FifoWindowTwins.TestCase
 TestWindow.settings = TestFifoWindow.settings = _SETTINGS
+TestFlow, TestFifoFlow = FlowTwins.TestCase, FifoFlowTwins.TestCase
+TestFlow.settings = TestFifoFlow.settings = _SETTINGS
+TestTenantFlow, TestPoolFlow = TenantFlowTwins.TestCase, PoolFlowTwins.TestCase
+TestTenantFlow.settings = settings(_SETTINGS, max_examples=5)
+TestPoolFlow.settings = _SETTINGS

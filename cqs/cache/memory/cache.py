@@ -18,6 +18,7 @@ from cqs.cache import paths
 from cqs.cache.bodies import BodyBudget
 from cqs.cache.interface import (
     Backlog,
+    BackoffRule,
     Counts,
     Entry,
     KeyClaim,
@@ -70,6 +71,8 @@ class MemoryCache:
         self._attempts = Attempts()
         self._sends = SendRecords(max(BUDGET_BYTES_MIN, body_budget_bytes))
         self._number_min = 0
+        self._locks: dict[Shard, tuple[int, int]] = {}
+        """The token that has each lock, and until when."""
         self.capacity: int | None = None
         """How many ready messages, and how many hidden ones, a shard should hold; None for no limit. Setting it
         imitates a Redis server that is short of memory."""
@@ -147,6 +150,16 @@ class MemoryCache:
         is_low = held.skips and not taken.is_outdated and (held.is_low or not taken.received)
         return replace(taken, is_low=True) if is_low else taken
 
+    async def lock(self, shard: Shard, token: int, hold_ms: int) -> bool:
+        now_ms = self._clock.now_ms()
+        holder, until_ms = self._locks.get(shard, (0, 0))
+        if holder != token and (not hold_ms or now_ms < until_ms <= now_ms + hold_ms):
+            return False
+        self._locks[shard] = token, now_ms + hold_ms
+        if not hold_ms:
+            del self._locks[shard]
+        return True
+
     async def forget_takes(self, shard: Shard, invocations: Sequence[Invocation]) -> None:
         for invocation in invocations:
             self._attempts.forget_take(invocation)
@@ -164,9 +177,11 @@ class MemoryCache:
                 found[shard] = is_replay
         return found
 
-    async def hide(self, shard: Shard, ticket: Ticket, until_ms: int, may_shorten: bool = True) -> Outcome:
+    async def hide(
+        self, shard: Shard, ticket: Ticket, until_ms: int, may_shorten: bool = True, backoff: BackoffRule | None = None
+    ) -> Outcome:
         held = self._shards.get(shard)
-        return Outcome.GONE if held is None else held.hide(ticket, until_ms, self._clock.now_ms(), may_shorten)
+        return Outcome.GONE if held is None else held.hide(ticket, until_ms, self._clock.now_ms(), may_shorten, backoff)
 
     async def adopt(self, shard: Shard, leased: Entry, number: int) -> Outcome:
         held = self._shards.get(shard)
@@ -214,9 +229,11 @@ class MemoryCache:
     def _find_removed(self, shard: Shard, addresses: Sequence[int]) -> Set[int]:
         return self._tombstones.among(shard, [Entry(address=one, sent_ms=0) for one in addresses], self._clock.now_ms())
 
-    async def reveal(self, shard: Shard, retention_ms: int, limit: int) -> Revealed:
+    async def reveal(self, shard: Shard, retention_ms: int, limit: int, backoff: BackoffRule | None = None) -> Revealed:
         held = self._shards.get(shard)
-        return Revealed(0, [], None) if held is None else held.reveal(retention_ms, limit, self._clock.now_ms())
+        if held is None:
+            return Revealed(0, [], None)
+        return held.reveal(retention_ms, limit, self._clock.now_ms(), backoff)
 
     async def redelay(self, shard: Shard, delay_ms: int) -> None:
         held = self._shards.get(shard)
@@ -245,7 +262,8 @@ class MemoryCache:
         held = self._shards.get(shard)
         if held is None:
             return ShardSummary(_ABSENT, Counts())
-        summary = ShardSummary(ShardState(held.residency, held.epoch), held.counts(self._clock.now_ms()))
+        state, counts = ShardState(held.residency, held.epoch), held.counts(self._clock.now_ms())
+        summary = ShardSummary(state, counts, paced_us=held.paced_us)
         return (
             summary.with_overflow(held.skips.overflow, self.capacity, held.count_grouped()) if held.skips else summary
         )

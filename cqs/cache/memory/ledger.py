@@ -20,7 +20,7 @@ from math import inf
 from msgspec.structs import replace
 
 from cqs.cache.bodies import BodyBudget, cost
-from cqs.cache.interface import RECEIVES_BEFORE_BACK, Entry, Received, State, Ticket
+from cqs.cache.interface import RECEIVES_BEFORE_BACK, BackoffRule, Entry, Received, State, Ticket
 from cqs.cache.memory.fifo import FifoReadyQueue
 from cqs.cache.memory.order import ReadyQueue
 from cqs.cache.memory.standard import StandardReadyQueue
@@ -147,8 +147,8 @@ class Ledger:
         return entry
 
     def add(self, entries: Sequence[Entry], enqueue: Callable[[Entry, int], None], now_ms: int) -> None:
-        """Adds the entries that are not known yet. An entry is hidden until its `visible_ms`; if that has passed, it is
-        ready and goes to `enqueue`. They keep their contents while the budget lasts."""
+        """Adds the entries that are not known yet. An entry is hidden until its `visible_ms`; if that has passed and it
+        is not in flight, it is ready and goes to `enqueue`. They keep their contents while the budget lasts."""
         known, free_bytes = self.entries, self._bodies.free_bytes
         reserve = self._bodies.reserve_bytes(self._body_bytes)
         for entry in entries:
@@ -161,7 +161,7 @@ class Ledger:
                 free_bytes -= size
             else:
                 entry.message = None
-            if entry.visible_ms > now_ms:
+            if entry.visible_ms and (entry.visible_ms > now_ms or entry.state is _IN_FLIGHT):
                 self._add_hidden(entry, now_ms)
             else:
                 self._make_ready(entry)
@@ -240,6 +240,18 @@ class Ledger:
         if until_ms < self.vesting_ms:
             self._vesting.expect(self, until_ms)
 
+    def back_off(self, entry: Entry, ended_ms: int, rule: BackoffRule, now_ms: int) -> bool:
+        """Delays a message whose lease has ended at `ended_ms`. Returns False, and does nothing, if the message is not
+        in flight or no delay is left."""
+        until_ms = ended_ms + rule.compute_delay_ms(entry.receive_count, entry.receive_number)
+        if entry.state is not _IN_FLIGHT or until_ms <= now_ms:
+            return False
+        self.in_flight -= 1
+        (self.order.unlock if self.shard.is_fifo else self.order.finish)(entry, now_ms)
+        entry.state, entry.visible_ms = _DELAYED, until_ms
+        self._add_hidden(entry, now_ms)
+        return True
+
     def unhide(self, entry: Entry, now_ms: int) -> None:
         """Makes a delayed or in-flight message ready; `enqueue` must follow."""
         if entry.state is _IN_FLIGHT:
@@ -247,6 +259,8 @@ class Ledger:
             self.order.unlock(entry, now_ms)
         else:
             self.delayed -= 1
+            if self._holds_group(entry):
+                self.order.unlock(entry, now_ms)
         self._make_ready(entry)
 
     def enqueue(self, entries: Sequence[Entry], now_ms: int) -> None:
@@ -284,6 +298,8 @@ class Ledger:
                 self.order.leave(entry, now_ms)
             else:
                 self.delayed -= 1
+                if self._holds_group(entry):
+                    self.order.finish(entry, now_ms)
         self._charge(-freed_bytes)
         return before - len(known)
 
@@ -333,7 +349,13 @@ class Ledger:
         else:
             entry.state = _DELAYED
             self.delayed += 1
+            if self._holds_group(entry):
+                self.order.start(entry, now_ms)
         self.hide(entry, entry.visible_ms)
+
+    def _holds_group(self, delayed: Entry) -> bool:
+        """Returns whether a delayed message backs off on a FIFO shard, whose order then counts it as in flight."""
+        return self.shard.is_fifo and delayed.receive_count > 0
 
     def _charge(self, size: int) -> None:
         self._body_bytes += size

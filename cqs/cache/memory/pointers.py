@@ -17,9 +17,12 @@ paused, and below its limits. So the head of the line is always the answer, what
 Weights are stride scheduling: a tenant that has had its turn, or arrives, lines up STRIDE / weight after the tenant
 that was served last. With equal weights that is round robin.
 
-A rate counts a tenant's deliveries in a window of one second, which opens with the first of them.
+A tenant's rate spaces its deliveries as a queue's does (`cqs.cache.pace`). Each delivery opens a rate window. While the
+next slot is in the future, the window holds the tenant out of line. Then it lasts for the slack, after which the last
+slot no longer matters, and is forgotten.
 """
 
+from cqs.cache import pace
 from cqs.cache.interface import REOFFERED_MAX
 from cqs.cache.memory.sorted_set import Deadlines, SortedSet
 from cqs.cache.paths import END, cut_tenant, cut_zone, decode_name, encode_tenant
@@ -27,7 +30,7 @@ from cqs.model.pool import Limits, Pool
 
 STRIDE = 55_440
 """The virtual time between two turns of a tenant of weight 1. It is divisible by every weight up to 12."""
-RATE_WINDOW_MS = 1_000
+_SLACK_MS = pace.SLACK_US // 1_000 + 1
 _TIME_BYTES, _ARRIVAL_BYTES = 7, 6
 
 
@@ -44,7 +47,9 @@ class Pointers:
         self.rate_windows = Deadlines()
         self._ready, self._in_flight = ready, in_flight
         self._pointer_by_path: dict[bytes, bytes] = {}
-        self._delivered: dict[bytes, int] = {}
+        self._paced_us: dict[bytes, int] = {}
+        """The last slot of each tenant that has a rate window."""
+        self._held: set[bytes] = set()
         self._arrivals = self._virtual_time = 0
 
     def __len__(self) -> int:
@@ -80,20 +85,26 @@ class Pointers:
         self._withdraw(self.tenants, tenant)
 
     def count_delivery(self, zone: bytes, now_ms: int) -> None:
-        """Counts one delivery against the rate of the zone's tenant, if it has one."""
+        """Uses a slot of the rate of the zone's tenant, if it has one."""
         tenant = cut_tenant(zone)
-        if self._get_limits(tenant).rate:
-            if tenant not in self._delivered:
-                self.rate_windows.add(tenant, now_ms + RATE_WINDOW_MS)
-            self._delivered[tenant] = self._delivered.get(tenant, 0) + 1
+        if rate := self._get_limits(tenant).rate:
+            interval_us = pace.compute_interval_us(rate)
+            slot_us = self._paced_us[tenant] = pace.find_slot_us(self._paced_us.get(tenant, 0), interval_us, now_ms)
+            next_ms = pace.round_up_ms(slot_us + interval_us)
+            (self._held.add if next_ms > now_ms else self._held.discard)(tenant)
+            self.rate_windows.discard(tenant)
+            self.rate_windows.add(tenant, next_ms if next_ms > now_ms else now_ms + _SLACK_MS)
 
     def close_windows(self, now_ms: int, limit: int) -> int:
-        """Ends up to `limit` rate windows that are over. Returns an upper bound on the messages that this unblocks."""
+        """Ends up to `limit` rate windows that are over. Returns how many tenants can be served again."""
         unblocked = 0
         for tenant in self.rate_windows.pop_due(now_ms, limit):
-            del self._delivered[tenant]
-            if self._offer_tenant(tenant):
-                unblocked += self._get_limits(tenant).rate or 1
+            if tenant in self._held:
+                self._held.remove(tenant)
+                self.rate_windows.add(tenant, now_ms + _SLACK_MS)
+                unblocked += self._offer_tenant(tenant)
+            else:
+                del self._paced_us[tenant]
         return unblocked
 
     def configure(self, pool: Pool) -> None:
@@ -119,7 +130,7 @@ class Pointers:
             limits.is_paused
             or self.zones.first(tenant) is None
             or (limits.concurrency and self._in_flight.count(tenant) >= limits.concurrency)
-            or (limits.rate and self._delivered.get(tenant, 0) >= limits.rate)
+            or (limits.rate and tenant in self._held)
         ):
             self._withdraw(self.tenants, tenant)
         elif tenant not in self._pointer_by_path:

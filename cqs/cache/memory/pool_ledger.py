@@ -1,8 +1,8 @@
 """Keeps the states of a pool's messages in memory. A pool is a queue whose tenants take turns.
 
 Unlike other shards, a pool tracks delayed messages by zone (message group), and remembers each message's vesting time,
-at which it became ready. It also has two more kinds of deadline. A rate window counts a tenant's deliveries for one
-second. A reservation holds a key, which only one message of a zone may have, until that message arrives."""
+at which it became ready. It also has two more kinds of deadline. A rate window follows each delivery to a tenant with a
+rate. A reservation holds a key, which only one message of a zone may have, until that message arrives."""
 
 from collections.abc import Sequence
 
@@ -66,8 +66,8 @@ class PoolLedger(Ledger):
         return Outcome.DONE
 
     def end_deadlines(self, limit: int, now_ms: int) -> int:
-        """Ends up to `limit` due reservations, and as many rate windows. Returns an upper bound on the messages that
-        this unblocks."""
+        """Ends up to `limit` due reservations, and as many rate windows. Returns how many tenants can be served
+        again."""
         for key in self.zones.reservations.pop_due(now_ms, limit):
             del self.zones.keys[key]
         return self.zones.pointers.close_windows(now_ms, limit)

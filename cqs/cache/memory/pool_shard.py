@@ -3,7 +3,7 @@
 from msgspec.structs import replace
 
 from cqs.cache.bodies import BodyBudget
-from cqs.cache.interface import Counts, Outcome, Revealed, State, Taken, TakeRequest, Ticket
+from cqs.cache.interface import REVEALED_MAX, BackoffRule, Counts, Revealed, Taken, TakeRequest
 from cqs.cache.memory.pool_ledger import PoolLedger
 from cqs.cache.memory.shard import MemoryShard
 from cqs.cache.memory.vesting import VestingIndex
@@ -37,19 +37,26 @@ class PoolShard(MemoryShard):
             self.ledger.zones.pointers.configure(pool)
 
     def take(self, request: TakeRequest, now_ms: int) -> Taken:
+        """Ends the tenants' rate windows that are over before it takes, since `reveal` would come too late for them."""
+        pointers = self.ledger.zones.pointers
+        if pointers.rate_windows and not self._is_outdated(request):
+            pointers.close_windows(now_ms, REVEALED_MAX)
         taken = super().take(request, now_ms)
         self.ledger.expect_deadlines()
-        return taken
+        if taken.received or taken.is_over_limit or taken.is_outdated or (next_ms := self._find_window_ms()) is None:
+            return taken
+        return replace(taken, wait_ms=max(0, next_ms - now_ms))
 
-    def hide(self, ticket: Ticket, until_ms: int, now_ms: int, may_shorten: bool) -> Outcome:
-        entry = self.ledger.entries.get(ticket.address)
-        if entry is not None and entry.state is State.DELAYED:
-            return Outcome.STALE
-        return super().hide(ticket, until_ms, now_ms, may_shorten)
+    def is_empty_for(self, request: TakeRequest, now_ms: int) -> bool:
+        return super().is_empty_for(request, now_ms) and self._find_window_ms() is None
 
-    def reveal(self, retention_ms: int, limit: int, now_ms: int) -> Revealed:
+    def _find_window_ms(self) -> int | None:
+        """Returns when the next rate window ends, if ready messages may be waiting for that."""
+        return self.ledger.zones.pointers.rate_windows.next_ms if self.ledger.ready else None
+
+    def reveal(self, retention_ms: int, limit: int, now_ms: int, backoff: BackoffRule | None) -> Revealed:
         unblocked = self.ledger.end_deadlines(limit, now_ms)
-        return replace(super().reveal(retention_ms, limit, now_ms), unblocked=unblocked)
+        return replace(super().reveal(retention_ms, limit, now_ms, backoff), unblocked=unblocked)
 
     def counts(self, now_ms: int) -> Counts:
         pointers = self.ledger.zones.pointers

@@ -13,12 +13,14 @@ from itertools import chain, islice
 
 from msgspec.structs import replace
 
+from cqs.cache import pace
 from cqs.cache.bodies import BodyBudget
 from cqs.cache.interface import (
     AGE_SAMPLE,
     DEAD_BATCH_MAX,
     DEAD_LEASE_MS,
     REVEALED_MAX,
+    BackoffRule,
     Counts,
     Entry,
     Outcome,
@@ -73,7 +75,8 @@ class MemoryShard:
     cache's time."""
 
     __slots__ = (
-        "_pops", "_replays", "_top", "epoch", "ledger", "pool_version", "removed", "residency", "shard", "skips",
+        "_pops", "_replays", "_top", "epoch", "ledger", "paced_us", "pool_version", "removed", "residency", "shard",
+        "skips",
     )  # fmt: skip
 
     def __init__(
@@ -82,6 +85,8 @@ class MemoryShard:
         self.shard = shard
         self.epoch = epoch
         self.pool_version = 0
+        self.paced_us = 0
+        """The last slot of the queue's rate that this shard has used."""
         self.residency = Residency.INITIALIZING
         self.removed: set[int] = set()
         """Addresses removed during the fill."""
@@ -213,8 +218,9 @@ class MemoryShard:
             return self._take_ready(request, now_ms)
         due: list[Entry] = []
         while len(due) < REVEALED_MAX and (entry := ledger.due.first()) and entry.visible_ms <= now_ms:
-            due.append(entry)
-            ledger.unhide(entry, now_ms)
+            if not (request.backoff and ledger.back_off(entry, entry.visible_ms, request.backoff, now_ms)):
+                due.append(entry)
+                ledger.unhide(entry, now_ms)
         ledger.enqueue(due, now_ms)
         taken = self._take_ready(request, now_ms) if len(due) < REVEALED_MAX else Taken(received=[])
         return replace(taken, revealed=len(due))
@@ -240,6 +246,11 @@ class MemoryShard:
         room = min(request.count_max, request.in_flight_max - ledger.in_flight)
         if self.residency is not _READY or not ledger.ready or room <= 0:
             return Taken(received=[], residency=self.residency, is_over_limit=ledger.in_flight >= request.in_flight_max)
+        if interval_us := request.interval_us:
+            slot_us = pace.find_slot_us(max(self.paced_us, request.paced_us), interval_us, now_ms)
+            room = min(room, pace.count_slots(slot_us, interval_us, now_ms))
+            if not room:
+                return Taken(received=[], is_over_limit=True, wait_ms=pace.round_up_ms(slot_us) - now_ms)
         received: list[Received] = []
         dead: list[Received] = []
         expired: list[int] = []
@@ -261,8 +272,10 @@ class MemoryShard:
                 entry.first_receive_ms = entry.first_receive_ms or now_ms
                 received.append(ledger.lease(entry, until_ms, now_ms))
         order.close_turn()
+        if interval_us and received:
+            self.paced_us = slot_us + (len(received) - 1) * interval_us
         if request.visibility_ms <= 0:
-            self._make_visible([ledger.entries[one.address] for one in received], now_ms)
+            self._end_leases([ledger.entries[one.address] for one in received], now_ms, request.backoff, now_ms)
         elif request.request_id and received:
             self._replays = self._replays or Replays(ledger)
             self._replays.keep(request, received, now_ms)
@@ -278,7 +291,9 @@ class MemoryShard:
             return False
         return ledger.in_flight < request.in_flight_max and not (self._must_reveal(now_ms) or ledger.order.has_next())
 
-    def hide(self, ticket: Ticket, until_ms: int, now_ms: int, may_shorten: bool) -> Outcome:
+    def hide(
+        self, ticket: Ticket, until_ms: int, now_ms: int, may_shorten: bool, backoff: BackoffRule | None
+    ) -> Outcome:
         """Changes when the ticket's message becomes visible, if the ticket still has that right."""
         ledger = self.ledger
         entry = ledger.entries.get(ticket.address)
@@ -287,7 +302,7 @@ class MemoryShard:
         if self.shard.is_fifo:
             has_right = ledger.living(ticket, now_ms) is not None
         else:
-            has_right = 0 < entry.receive_number == ticket.receive_number
+            has_right = 0 < entry.receive_number == ticket.receive_number and entry.state is not State.DELAYED
         if not has_right:
             return Outcome.STALE
         if self._replays is not None:
@@ -296,7 +311,7 @@ class MemoryShard:
             until_ms = max(until_ms, entry.visible_ms)
         if until_ms <= now_ms:
             if entry.state is State.IN_FLIGHT:
-                self._make_visible([entry], now_ms)
+                self._end_leases([entry], until_ms, backoff, now_ms)
         elif entry.state is State.READY:
             ledger.lease_again(entry, until_ms, now_ms)
         else:
@@ -357,24 +372,27 @@ class MemoryShard:
     def remove(self, addresses: Sequence[int], now_ms: int) -> int:
         return self.ledger.remove(addresses, now_ms)
 
-    def reveal(self, retention_ms: int, limit: int, now_ms: int) -> Revealed:
-        """Makes due messages ready and drops expired ones, up to `limit` in all."""
+    def reveal(self, retention_ms: int, limit: int, now_ms: int, backoff: BackoffRule | None) -> Revealed:
+        """Makes due messages ready or backs them off, and drops expired ones, up to `limit` in all."""
         ledger = self.ledger
         ledger.set_retention(retention_ms)
         due: list[Entry] = []
         expired: list[int] = []
-        while len(due) + len(expired) < limit:
+        backed_off = 0
+        while len(due) + len(expired) + backed_off < limit:
             entry = ledger.due.first()
             if entry is None or entry.visible_ms > now_ms:
                 break
             if entry.sent_ms + retention_ms <= now_ms:
                 expired.append(entry.address)
                 ledger.remove([entry.address], now_ms)
+            elif backoff and ledger.back_off(entry, entry.visible_ms, backoff, now_ms):
+                backed_off += 1
             else:
                 due.append(entry)
                 ledger.unhide(entry, now_ms)
         ledger.enqueue(due, now_ms)
-        while len(due) + len(expired) < limit:
+        while len(due) + len(expired) + backed_off < limit:
             head = ledger.order.head()
             if head is None or head.sent_ms + retention_ms > now_ms:
                 break
@@ -382,12 +400,12 @@ class MemoryShard:
             ledger.remove([head.address], now_ms)
         if is_check_due := ledger.check_ms <= now_ms:
             ledger.check_at(now_ms + CHECK_MS)
-        return Revealed(len(due), expired, ledger.settle(), is_check_due=is_check_due)
+        return Revealed(len(due), expired, ledger.settle(), is_check_due=is_check_due, backed_off=backed_off)
 
     def redelay(self, delay_ms: int, now_ms: int) -> None:
-        """Makes every delayed message visible `delay_ms` after it was sent."""
+        """Makes every delayed message that was never received visible `delay_ms` after it was sent."""
         ledger = self.ledger
-        delayed = [entry for entry in ledger.due.hidden() if entry.state is State.DELAYED]
+        delayed = [entry for entry in ledger.due.hidden() if entry.state is State.DELAYED and not entry.receive_count]
         due: list[Entry] = []
         for entry in sorted(delayed, key=lambda entry: entry.address):
             if entry.sent_ms + delay_ms > now_ms:
@@ -433,6 +451,11 @@ class MemoryShard:
         if not removed and not self.removed:
             return entries
         return [entry for entry in entries if entry.address not in removed and entry.address not in self.removed]
+
+    def _end_leases(self, entries: Sequence[Entry], ended_ms: int, backoff: BackoffRule | None, now_ms: int) -> None:
+        if backoff is not None:
+            entries = [entry for entry in entries if not self.ledger.back_off(entry, ended_ms, backoff, now_ms)]
+        self._make_visible(entries, now_ms)
 
     def _make_visible(self, entries: Sequence[Entry], now_ms: int) -> None:
         for entry in entries:

@@ -28,6 +28,7 @@ from cqs.cache.interface import (
     SURVEYED_MAX,
     VESTING_LEASE_MS,
     Backlog,
+    BackoffRule,
     Counts,
     Entry,
     KeyClaim,
@@ -76,7 +77,7 @@ _EPOCH_BITS = 53
 
 _Calls = tuple[Invocation | None, ...]
 
-_FORGET_TAKES = load("forget_takes")
+_FORGET_TAKES, _LOCK = map(load, ("forget_takes", "lock"))
 _BEGIN_FILL, _FILL, _PUT, _TAKE, _HIDE, _ADOPT = map(load, ("begin_fill", "fill", "put", "take", "hide", "adopt"))
 _FENCE, _GIVE_BACK, _REMOVE, _REVEAL, _REDELAY = map(load, ("fence", "release", "remove", "reveal", "redelay"))
 _SCAN, _BROWSE, _LOOKUP, _DROP, _STATE = map(load, ("scan", "browse", "lookup", "drop", "state"))
@@ -210,7 +211,7 @@ class RedisCache:
             replay_ms,
             slot,
             int(request.is_waiting),
-            request.pool_version,
+            codec.encode_controls(request) if request.interval_us or request.backoff else request.pool_version,
         )
         freed = 0 if request.visibility_ms else count_max
         revealed, call_words = 0, self._encode_calls(calls, count_max)
@@ -229,7 +230,8 @@ class RedisCache:
             received_ms, *received = cast("list[Any]", reply)
             if len(received) % 4 == 0:
                 return Taken(received=codec.decode_received(received, received_ms), revealed=revealed)
-            residency, is_over, is_unfinished, dead, expired, due, is_low, is_replay, superseded, old = received.pop()
+            *unusual, wait_ms = received.pop()
+            residency, is_over, is_unfinished, dead, expired, due, is_low, is_replay, superseded, old = unusual
             revealed += due
             if not is_unfinished:
                 break
@@ -244,6 +246,7 @@ class RedisCache:
             expired=list(map(codec.decode_address, expired)),
             residency=codec.RESIDENCY[residency],
             is_over_limit=bool(is_over),
+            wait_ms=None if wait_ms < 0 else wait_ms,
             is_low=bool(is_low),
             revealed=revealed,
             is_replay=bool(request.request_id and is_replay),
@@ -260,14 +263,17 @@ class RedisCache:
         take 7 again, of no new messages ─────► replays m
         gives m back ─────────────────────────► m is ready, and need not wait for its visibility timeout
         """
-        _count_max, *same, _is_waiting, pool_version = words
-        reply = await self._run_late(_TAKE, shard, 0, *same, 0, pool_version)
+        _count_max, *same, _is_waiting, controls = words
+        reply = await self._run_late(_TAKE, shard, 0, *same, 0, controls)
         received_ms, *received = cast("list[Any]", reply)
         if lost := codec.decode_received(received[: len(received) // 4 * 4], received_ms):
             self._give_back_later(shard, [one.ticket for one in lost])
 
     def _give_back_later(self, shard: Shard, tickets: Sequence[Ticket]) -> None:
         self._retries.add(partial(self._run_late, _GIVE_BACK, shard, *codec.encode_tickets(tickets)))
+
+    async def lock(self, shard: Shard, token: int, hold_ms: int) -> bool:
+        return bool(await self._run(_LOCK, shard, token, hold_ms))
 
     async def forget_takes(self, shard: Shard, invocations: Sequence[Invocation]) -> None:
         await self._run(_FORGET_TAKES, shard, *self._encode_calls(tuple(invocations), 0))
@@ -278,8 +284,10 @@ class RedisCache:
         found = cast("list[tuple[int, int]]", await self.scripts.run_on_server(_FIND_READY, shards, *words, *retry))
         return {shards[index]: bool(is_replay) for index, is_replay in found}
 
-    async def hide(self, shard: Shard, ticket: Ticket, until_ms: int, may_shorten: bool = True) -> Outcome:
-        words = (*codec.encode_tickets([ticket]), max(0, until_ms), int(may_shorten))
+    async def hide(
+        self, shard: Shard, ticket: Ticket, until_ms: int, may_shorten: bool = True, backoff: BackoffRule | None = None
+    ) -> Outcome:
+        words = (*codec.encode_tickets([ticket]), max(0, until_ms), int(may_shorten), *codec.encode_backoff(backoff))
         return _OUTCOME[cast(bytes, await self._free(_HIDE, shard, int(may_shorten), *words))]
 
     async def adopt(self, shard: Shard, leased: Entry, number: int) -> Outcome:
@@ -318,18 +326,20 @@ class RedisCache:
             removed += cast("list[bytes]", await self._run(_REMOVED, shard, *map(codec.encode_address, page)))
         return list(map(codec.decode_address, removed))
 
-    async def reveal(self, shard: Shard, retention_ms: int, limit: int) -> Revealed:
-        visible, expired, is_check_due = 0, list[int](), False
+    async def reveal(self, shard: Shard, retention_ms: int, limit: int, backoff: BackoffRule | None = None) -> Revealed:
+        visible, expired, backed_off, is_check_due = 0, list[int](), 0, False
+        same = keys.vesting_name(shard), *codec.encode_backoff(backoff)
         with self.scripts.freeing(shard) as free:
             while True:
-                page = min(limit - visible - len(expired), FIFO_MAX) if shard.is_fifo else limit
-                reply = await free(_REVEAL, page, retention_ms, page, keys.vesting_name(shard))
-                count, next_ms, words, unblocked, is_due = cast("tuple[int, bytes, list[bytes], int, int]", reply)
-                is_check_due |= bool(is_due)
-                visible += count
+                page = min(limit, FIFO_MAX) if shard.is_fifo else limit
+                reply = await free(_REVEAL, page, retention_ms, page, *same)
+                count, next_ms, words, unblocked, is_due, delayed = cast("list[Any]", reply)
+                visible, backed_off, is_check_due = visible + count, backed_off + delayed, is_check_due or bool(is_due)
                 expired += map(codec.decode_address, words)
-                if count + len(words) < page or visible + len(expired) >= limit:
-                    return Revealed(visible, expired, int(next_ms) if next_ms else None, unblocked, is_check_due)
+                limit -= (touched := count + len(words) + delayed)
+                if touched < page or limit <= 0:
+                    next_ms = int(next_ms) if next_ms else None
+                    return Revealed(visible, expired, next_ms, unblocked, is_check_due, backed_off)
 
     async def redelay(self, shard: Shard, delay_ms: int) -> None:
         for is_later in (0, 1):

@@ -14,7 +14,7 @@ from typing import Any, cast
 
 import msgspec
 
-from cqs.cache.interface import REOFFERED_MAX, Entry, Received, Residency, State, Ticket
+from cqs.cache.interface import REOFFERED_MAX, BackoffRule, Entry, Received, Residency, State, TakeRequest, Ticket
 from cqs.cache.overflow import Notes, Overflow
 from cqs.cache.paths import encode_tenant
 from cqs.cache.sends import SentEntry
@@ -132,6 +132,17 @@ def decode_overflow(words: object) -> Overflow:
 def encode_tickets(tickets: Sequence[Ticket]) -> list[bytes | int]:
     """Encodes each ticket as two arguments of a script: its address and its receive number."""
     return [word for one in tickets for word in (encode_address(one.address), one.receive_number)]
+
+
+def encode_backoff(rule: BackoffRule | None) -> list[bytes]:
+    """Returns the argument that `backoff.lua` reads, or no argument."""
+    return [b"%d %d %d" % (rule.backoff.min_ms, rule.backoff.max_ms, rule.receives_max)] if rule else []
+
+
+def encode_controls(request: TakeRequest) -> bytes:
+    """Encodes a take's pool version with its rate and back-off, as one argument of `take.lua`."""
+    numbers = b"%d %d %d" % (request.pool_version, request.interval_us, request.paced_us)
+    return b" ".join([numbers, *encode_backoff(request.backoff)])
 
 
 def encode_pool(pool: Pool | None) -> list[bytes | int]:

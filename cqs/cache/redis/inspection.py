@@ -35,9 +35,8 @@ async def look(scripts: ShardScripts, shards: Sequence[Shard], capacity: int | N
 def _decode_summary(words: list[bytes | int], capacity: int | None) -> ShardSummary:
     if not words:
         return _ABSENT
-    residency, epoch, ready, in_flight, delayed, groups, noisy, oldest, head, standing, tenants, zones, *overflow = (
-        words
-    )
+    residency, epoch, paced, *numbers = words
+    ready, in_flight, delayed, groups, noisy, oldest, head, standing, tenants, zones, *overflow = numbers
     is_ready = RESIDENCY[cast(bytes, residency)] is Residency.READY
     summary = ShardSummary(
         ShardState(RESIDENCY[cast(bytes, residency)], int(epoch)),
@@ -53,6 +52,7 @@ def _decode_summary(words: list[bytes | int], capacity: int | None) -> ShardSumm
             ready_zones=cast(int, zones),
         ),
         stranded=max(0, cast(int, ready) - cast(int, standing)) if is_ready else 0,
+        paced_us=int(paced or 0),
     )
     return summary.with_overflow(decode_overflow(overflow[0]), capacity, int(overflow[1])) if overflow else summary
 

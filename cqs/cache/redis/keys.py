@@ -24,7 +24,8 @@ SHARD_KEYS = (
     "tenants", "parked", "noisy", "ears", "pending", "pops",
     "ready", "leased", "delayed", "keys", "reserved", "line", "zones", "turns", "windows", "spent", "limits",
 )  # fmt: skip
-"""Names of a shard's keys, except `attempt:<request id>`, which holds the answer of a take with a request id."""
+"""Names of a shard's keys, except two with an expiry of their own: `lock`, and `attempt:<request id>`, which holds the
+answer of a take with a request id."""
 VESTING = b"cqs:vesting"
 NUMBER = b"cqs:number"
 LIFE = b"cqs:life"

@@ -23,6 +23,7 @@ from collections.abc import Sequence
 
 from cqs.cache.interface import (
     Backlog,
+    BackoffRule,
     Counts,
     Entry,
     KeyClaim,
@@ -102,6 +103,9 @@ class HomeCache:
             return await self._cache.take(shard, request)
         return Taken(received=[], residency=Residency.ABSENT)
 
+    async def lock(self, shard: Shard, token: int, hold_ms: int) -> bool:
+        return await self._cache.lock(shard, token, hold_ms)
+
     async def forget_takes(self, shard: Shard, invocations: Sequence[Invocation]) -> None:
         if await self._is_here(shard):
             await self._cache.forget_takes(shard, invocations)
@@ -111,9 +115,11 @@ class HomeCache:
         found = await self._cache.find_ready(list(here), request) if here else {}
         return {shard: found.get(shard, False) for shard in shards if shard in found or shard not in here}
 
-    async def hide(self, shard: Shard, ticket: Ticket, until_ms: int, may_shorten: bool = True) -> Outcome:
+    async def hide(
+        self, shard: Shard, ticket: Ticket, until_ms: int, may_shorten: bool = True, backoff: BackoffRule | None = None
+    ) -> Outcome:
         if await self._is_here(shard):
-            return await self._cache.hide(shard, ticket, until_ms, may_shorten)
+            return await self._cache.hide(shard, ticket, until_ms, may_shorten, backoff)
         _refuse_fifo(shard)
         await self._mark_dirty(shard)
         raise CacheUnavailable("Another data centre serves this queue.")
@@ -148,8 +154,8 @@ class HomeCache:
     async def filter_removed(self, shard: Shard, addresses: Sequence[int]) -> list[int]:
         return await self._cache.filter_removed(shard, addresses)
 
-    async def reveal(self, shard: Shard, retention_ms: int, limit: int) -> Revealed:
-        return await self._cache.reveal(shard, retention_ms, limit)
+    async def reveal(self, shard: Shard, retention_ms: int, limit: int, backoff: BackoffRule | None = None) -> Revealed:
+        return await self._cache.reveal(shard, retention_ms, limit, backoff)
 
     async def redelay(self, shard: Shard, delay_ms: int) -> None:
         await self._cache.redelay(shard, delay_ms)

@@ -63,10 +63,17 @@ class CacheUpdates(Mechanism):
         except CacheUnavailable:
             await self.marks.record_unconfirmed(shard, addresses, is_deleted=True)
         finally:
-            if queue.settings.is_fifo or (queue.pool is not None and queue.pool.may_block):
+            if queue.flow is not None and queue.flow.concurrency:
+                self.wake_anywhere(queue, len(addresses))
+            elif queue.settings.is_fifo or (queue.pool is not None and queue.pool.may_block):
                 self.waiters.wake(queue.uid, len(addresses), queue.shard)
         self.fallback_leases.discard(shard, addresses)
         return removed
+
+    def wake_anywhere(self, queue: Queue, count: int) -> None:
+        """Wakes this many receives that wait for the shard, here or else on other nodes."""
+        if left := count - self.waiters.wake_spare(queue.uid, count, queue.shard):
+            self.shared.wakeups.forward(shard_of(queue), left)
 
     async def remove_taken(self, queue: Queue, gone: Sequence[Received]) -> None:
         """Removes messages that the caller has taken, and then not found in the store. Never raises. A message that is

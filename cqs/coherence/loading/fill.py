@@ -34,7 +34,6 @@ import msgspec
 import structlog
 
 from cqs.cache.interface import Residency, Taken, TakeRequest
-from cqs.cache.memory.pointers import RATE_WINDOW_MS
 from cqs.cache.overflow import Notes, Overflow
 from cqs.coherence.entries import to_entry
 from cqs.coherence.evidence.fault_recorder import FaultRecorder
@@ -47,7 +46,6 @@ from cqs.coherence.state.epochs import Epochs
 from cqs.coherence.state.idle import IdleQueues, create_empty_shard
 from cqs.coherence.state.windows import UNLIMITED, Windows
 from cqs.errors import CacheUnavailable, CqsError, OutcomeUnknown, StoreUnavailable
-from cqs.model.pool import Pool
 from cqs.model.queue import Queue
 from cqs.model.sharding.shard import Shard, shard_of
 from cqs.util.failures import Work, report_failure, report_success
@@ -75,8 +73,6 @@ class Filler(Mechanism):
     faults: FaultRecorder
     provisional: dict[int, int] = field(default_factory=dict)
     """The epochs of the provisional fills that the sweep has not checked yet, by storage id."""
-    _rates_due_s: float = 0.0
-    """Until then, a tenant's rate may have been used up on the previous server."""
 
     def start(self, queue: Queue, *, may_be_empty: bool = False) -> None:
         """Fills the queue's shard in the background, unless that is under way; the store serves receives meanwhile.
@@ -193,8 +189,6 @@ class Filler(Mechanism):
         nonempty = [queue for queue in found if queue is not None]
         self.idle.begin(nonempty)
         self.faults.note_restart(nonempty, last_run_ms)
-        if not is_waiting:
-            self._rates_due_s = self.clock.monotonic_s() + RATE_WINDOW_MS / 1_000
         for queue in nonempty:
             if not is_waiting:
                 self.activity.add(queue)
@@ -271,9 +265,8 @@ class Filler(Mechanism):
             return
         load.queue = self.registry.of_storage(load.queue.storage_id) or load.queue
         started_ns = perf_counter_ns()
-        if load.queue.pool is not None:
-            await self._prepare_limits(load, load.queue.pool)
-        elif is_provisional and (empty_ms := self._find_provisional_start_ms(load.queue)):
+        await self._load_in_flight(load)
+        if is_provisional and (empty_ms := self._find_provisional_start_ms(load.queue)):
             load.empty_ms, self.provisional[load.queue.storage_id] = empty_ms, load.token
         if await self.loader.run(load):
             self.faults.note_cached(shard_of(load.queue))
@@ -291,15 +284,14 @@ class Filler(Mechanism):
         is_simple = not (queue.settings.is_fifo or queue.pool or queue.layout) and self.cluster.homes is None
         return self.activity.get_empty_ms(queue) if is_simple else 0
 
-    async def _prepare_limits(self, load: Load, pool: Pool) -> None:
-        if pool.may_block and self.scans.scan_in_flight is not None:
-            now_ms = self.clock.now_ms()
-            async for page in self.scans.scan_in_flight(load.queue, now_ms):
-                entries = [to_entry(load.queue, stored, now_ms) for stored in page]
-                await self.cache.fill(shard_of(load.queue), load.token, entries, is_last=False)
-        has_rate = pool.tenant_rate or any(limits.rate for limits in pool.tenants.values())
-        if has_rate and (left_s := self._rates_due_s - self.clock.monotonic_s()) > 0:
-            await self.clock.sleep(left_s)
+    async def _load_in_flight(self, load: Load) -> None:
+        """Loads the messages in flight first, if a limit counts them and the store finds them quickly."""
+        queue, now_ms = load.queue, self.clock.now_ms()
+        is_counted = (queue.pool and queue.pool.may_block) or (queue.flow and queue.flow.concurrency)
+        if is_counted and not queue.settings.is_fifo and self.scans.scan_in_flight is not None:
+            async for page in self.scans.scan_in_flight(queue, now_ms):
+                entries = [to_entry(queue, stored, now_ms) for stored in page]
+                await self.cache.fill(shard_of(queue), load.token, entries, is_last=False)
 
 
 def _name_task(queue: Queue) -> str:

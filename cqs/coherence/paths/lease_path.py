@@ -94,10 +94,10 @@ class LeasePath(Mechanism):
         durable, and shortens the lease. Where the cache does not know the message, the store's leases decide. If they
         do not know it either, the queue is read again, as in a delete: raises QueuePurged, QueueDoesNotExist."""
         await self._prepare_lease()
-        shard = shard_of(queue)
+        shard, backoff = shard_of(queue), self.registry.build_backoff(queue)
         held_ms = self.clock.now_ms() + SUSPECT_HOLD_MS if self.marks.is_suspect(shard) else 0
         try:
-            outcome = await self.cache.hide(shard, ticket, max(until_ms, held_ms), may_shorten=False)
+            outcome = await self.cache.hide(shard, ticket, max(until_ms, held_ms), may_shorten=False, backoff=backoff)
         except CacheUnavailable:
             outcome = Outcome.GONE
         if outcome is Outcome.STALE and not queue.settings.is_fifo:
@@ -190,8 +190,8 @@ class LeasePath(Mechanism):
         return [one.address for one, outcome in zip(stored, outcomes, strict=True) if outcome is Outcome.DONE]
 
     async def _shorten(self, queue: Queue, stored: Lease) -> Outcome:
-        ticket = Ticket(stored.address, stored.receive_number)
-        outcome = await self.cache.hide(shard_of(queue), ticket, stored.hidden_until_ms)
+        ticket, backoff = Ticket(stored.address, stored.receive_number), self.registry.build_backoff(queue)
+        outcome = await self.cache.hide(shard_of(queue), ticket, stored.hidden_until_ms, backoff=backoff)
         if stored.hidden_until_ms <= self.clock.now_ms():
             self.waiters.wake(queue.uid, 1, queue.shard)
         return outcome

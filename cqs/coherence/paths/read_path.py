@@ -23,6 +23,7 @@ from cqs.coherence.loading.deadlines import Deadlines
 from cqs.coherence.loading.fill import Filler
 from cqs.coherence.loading.top_up import TopUps
 from cqs.coherence.paths.read_ahead import ReadAhead
+from cqs.coherence.paths.shared_limits import SharedLimits
 from cqs.coherence.recovery.late_receives import LATE_S, LateReceives
 from cqs.coherence.recovery.lost_leases import LostLeases
 from cqs.coherence.recovery.suspect_cache import SuspectCache
@@ -35,7 +36,6 @@ from cqs.coherence.state.idle import IdleQueues
 from cqs.coherence.state.releases import Releases
 from cqs.errors import CacheUnavailable, OutcomeUnknown, ServiceUnavailable, StoreUnavailable
 from cqs.model.invocation import Invocation
-from cqs.model.pool import Pool
 from cqs.model.queue import Queue
 from cqs.model.sharding.shard import shard_of
 from cqs.util.fair_semaphore import Permit
@@ -63,6 +63,7 @@ class ReadPath(Mechanism):
     lost_leases: LostLeases
     suspect: SuspectCache
     without_cache: WithoutCache
+    limits: SharedLimits
     late: LateReceives
     read_ahead: ReadAhead
     faults: FaultRecorder
@@ -93,9 +94,12 @@ class ReadPath(Mechanism):
         is_usable = shard not in self.marks.dirty
         if is_usable and not is_stopped:
             try:
-                taken = await self.cache.take(shard, request)
-                if taken.is_outdated:
-                    taken = await self.filler.reconfigure_and_take(queue, request)
+                if queue.layout is not None and queue.layout.readable > 1 and queue.is_limited:
+                    taken = await self.limits.take(queue, request)
+                else:
+                    taken = await self.cache.take(shard, request)
+                    if taken.is_outdated:
+                        taken = await self.filler.reconfigure_and_take(queue, request)
             except CacheUnavailable:
                 is_usable = False
             else:
@@ -109,7 +113,7 @@ class ReadPath(Mechanism):
                         self.listener.revealed(queue, taken.revealed)
                     if taken.expired:
                         self.expiry.schedule(queue, taken.expired)
-                    if taken.is_low:
+                    if taken.is_low and not taken.is_over_limit:
                         self.top_ups.start(queue)
                     return taken
                 if taken.residency is Residency.ABSENT and shard not in self.idle:
@@ -185,7 +189,7 @@ class ReadPath(Mechanism):
             if queue.settings.is_fifo:
                 await self.store.lease(queue, to_leases(leased))
                 leased = await self.lost_leases.filter_still_held(queue, leased, attempt_id)
-            elif is_contested or (queue.pool is not None and self._must_store_lease(queue.pool)):
+            elif is_contested or ((queue.pool or queue.flow) and self._must_store_lease(queue)):
                 await self.store.lease(queue, to_leases(leased))
             elif self.shared.is_leases_on:
                 self.store.lease_soon(queue, to_leases(leased))
@@ -212,10 +216,11 @@ class ReadPath(Mechanism):
                 await self.cache.hide(shard_of(queue), one.ticket, self.clock.now_ms() + DAMAGED_MS)
         return await self.lost_leases.skip(queue, read, {one.address for one in damaged}, attempt_id)
 
-    def _must_store_lease(self, pool: Pool) -> bool:
-        """Returns whether a receive from this pool waits until its leases are stored. The server that takes over counts
-        the messages in flight by their leases."""
-        return pool.may_block and self.shared.is_leases_on and self.cluster.election is not None
+    def _must_store_lease(self, queue: Queue) -> bool:
+        """Returns whether a receive waits until its leases are stored, for the sake of a limit. A new cache counts the
+        messages in flight by their leases."""
+        is_counted = queue.pool is not None and queue.pool.may_block and self.cluster.election is not None
+        return self.shared.is_leases_on and (is_counted or bool(queue.flow and queue.flow.concurrency))
 
     async def _load_contents(self, queue: Queue, taken: list[Received]) -> list[Received]:
         """Adds the contents that the cache lacked. A message that stays without was deleted or is corrupted. Second
@@ -235,5 +240,4 @@ class ReadPath(Mechanism):
 
     def forward_wakeup(self, queue: Queue) -> None:
         """Passes an unused wake-up for this shard to another waiting receive, here or on another node."""
-        if not self.waiters.wake_spare(queue.uid, 1, queue.shard):
-            self.shared.wakeups.forward(shard_of(queue), 1)
+        self.updates.wake_anywhere(queue, 1)

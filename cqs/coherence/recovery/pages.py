@@ -1,7 +1,8 @@
 """Keeps a page of each shard's oldest free messages, for the receives that can't use the cache.
 
 A message is free if it is deliverable and no receive holds it. One that has reached its maximum receive count is left
-to the cache, whose next receive moves it to the dead-letter queue.
+to the cache, whose next receive moves it to the dead-letter queue. So are those of a pool's tenants with limits, which
+only the cache can count.
 
     store   ░░░░ deleted ░░░░ ·· held ·· ab·ab·ab·ab │ ababab …
                                          └── page ───┘
@@ -30,6 +31,7 @@ from operator import attrgetter
 
 from cachetools import LRUCache, TTLCache
 
+from cqs.coherence.entries import compute_free_ms
 from cqs.coherence.recovery import consistency_hint
 from cqs.coherence.shared import Mechanism
 from cqs.coherence.state.fallback_leases import FallbackLeases
@@ -214,7 +216,9 @@ class Pages(Mechanism):
     def is_lease_over(self, queue: Queue, lease: Lease | None) -> bool:
         """Returns whether a message with this last lease may be received from the store."""
         receives_max = self.registry.get_receives_max(queue) or sys.maxsize
-        return lease is None or (lease.hidden_until_ms <= self.clock.now_ms() and lease.receive_count < receives_max)
+        if lease is None:
+            return True
+        return compute_free_ms(queue, lease) <= self.clock.now_ms() and lease.receive_count < receives_max
 
     def _build_filter(self, queue: Queue) -> Callable[[Stored], bool]:
         now_ms, retention_ms, pool = self.clock.now_ms(), queue.settings.retention_ms, queue.pool
@@ -224,7 +228,7 @@ class Pages(Mechanism):
             and one.address not in ours
             and one.address not in self._unreadable
             and (one.lease is None or self.is_lease_over(queue, one.lease))
-            and (pool is None or not pool.get_limits(tenant_of(one.group)).is_paused)
+            and (pool is None or not pool.is_limited(tenant_of(one.group)))
         )
 
     def _measure_share(self) -> int:

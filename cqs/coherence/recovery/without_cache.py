@@ -6,8 +6,10 @@ until then (`cqs.coherence.state.dirty_marks`). A take from the store makes many
 and the receives that arrive meanwhile share the next. A shard that has had no messages lately may have to wait for its
 turn (`cqs.coherence.recovery.searches`).
 
-The store knows neither the order of a FIFO queue nor the limits of a pool. A pair's cache is never out of reach, so on
-a pair the receives of such queues wait until it is filled.
+The store knows neither the order of a FIFO queue nor the limits of a queue or a pool. A pair's cache is never out of
+reach, so on a pair the receives of such queues wait until it is filled. Elsewhere, a queue with limits is served from
+the store only if a rate is its only limit, it has one shard, and no fill will soon end the need
+(`cqs.coherence.recovery.rate_shares`).
 """
 
 from collections.abc import Awaitable, Callable, Sequence
@@ -20,6 +22,7 @@ from cqs.cache.interface import Received, Taken, TakeRequest
 from cqs.coherence.loading.fill import Filler
 from cqs.coherence.queues.registry_sync import RegistrySync
 from cqs.coherence.recovery.fallback import Fallback
+from cqs.coherence.recovery.rate_shares import RateShares
 from cqs.coherence.recovery.searches import Searches
 from cqs.coherence.retries.interface import Retries
 from cqs.coherence.shared import Mechanism
@@ -53,6 +56,7 @@ class WithoutCache(Mechanism):
     filler: Filler
     fallback: Fallback
     searches: Searches
+    shares: RateShares
     retries: Retries
 
     def __post_init__(self) -> None:
@@ -73,11 +77,15 @@ class WithoutCache(Mechanism):
         """Takes messages from the store where that is safe. `retake` repeats the take from the cache. `is_usable` says
         that the shard is reachable and not dirty."""
         shard = shard_of(queue)
-        if self.cluster.election is not None and may_give_up and (is_cache_only or queue.pool or shard.is_fifo):
+        needs_cache = is_cache_only or queue.pool or shard.is_fifo or queue.is_limited
+        if self.cluster.election is not None and may_give_up and needs_cache:
             await self.filler.fill_now(queue, FILL_WAIT_S)
             return await retake(is_cache_only=True, may_give_up=False)
         # The store serves no FIFO queue, and a mark would stop it on the nodes that reach the cache, too.
         if is_cache_only or (queue.settings.is_fifo and not is_usable):
+            return FromStore([])
+        rate = _find_shared_rate(queue)
+        if queue.is_limited and (is_usable or not rate):
             return FromStore([])
         if permit is not None:
             permit.resize(0)
@@ -90,7 +98,11 @@ class WithoutCache(Mechanism):
                 return FromStore([])
             key = shard, queue.version, request.visibility_ms, may_give_up
             take = partial(self._take_from_store, queue, request, may_give_up, permit)
-            taken, start = await self._takes.call(key, range(request.count_max), take)
+            wanted = range(request.count_max)
+            if rate:
+                taken, start = await self.shares.take(queue, rate, lambda left: take(wanted[:left])), 0
+            else:
+                taken, start = await self._takes.call(key, wanted, take)
         if taken is None:
             return await retake(may_give_up=False)
         start = start if request.visibility_ms else 0  # What stays visible is there for every receive.
@@ -123,3 +135,9 @@ class WithoutCache(Mechanism):
         finally:
             if shared is not None:
                 shared.resize(0)
+
+
+def _find_shared_rate(queue: Queue) -> float | None:
+    """Returns the queue's rate, if that is all that the nodes must share to serve it from the store."""
+    flow = queue.flow
+    return flow.rate if flow is not None and not flow.concurrency and queue.readable_count == 1 else None

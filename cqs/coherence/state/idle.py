@@ -30,6 +30,7 @@ from cqs.coherence.shared import Mechanism
 from cqs.coherence.state.dirty_set import DirtySet
 from cqs.coherence.state.epochs import Epochs
 from cqs.errors import CacheUnavailable
+from cqs.model.flow import RATE_MIN
 from cqs.model.queue import Queue
 from cqs.model.sharding.shard import Shard, shard_of
 from cqs.util.failures import report_failure, report_progress
@@ -37,7 +38,7 @@ from cqs.util.loops import Loop
 
 IDLE_S = RESERVATION_MS / 1_000
 """How long a queue must be empty and unwritten to become idle. Nothing that an empty shard remembers lasts longer:
-tombstones, rate windows, reservations of keys."""
+tombstones, rate windows, reservations of keys. The exception is the last slot of a low rate, which is waited for."""
 DROPPED_AT_ONCE = 500
 _EMPTY = ShardSummary(ShardState(Residency.READY, 0), Counts())
 
@@ -148,9 +149,12 @@ class IdleQueues(Mechanism):
         return [
             shard
             for shard, summary in zip(shards, await self.cache.survey(shards), strict=True)
-            if self.registry.of_storage(shard.storage_id) is None
-            or (summary is not None and summary.state.residency is Residency.READY and summary.counts == _EMPTY.counts)
+            if self.registry.of_storage(shard.storage_id) is None or (summary is not None and self._is_blank(summary))
         ]
+
+    def _is_blank(self, summary: ShardSummary) -> bool:
+        is_paced = summary.paced_us / 1e6 + 1 / RATE_MIN > self.clock.now_ms() / 1_000
+        return summary.state.residency is Residency.READY and summary.counts == _EMPTY.counts and not is_paced
 
     def _get_lock(self, shard: Shard) -> asyncio.Lock:
         return self._locks.setdefault(shard, asyncio.Lock())

@@ -173,6 +173,7 @@ class FillRules:
     async def test_lease_that_ran_out_keeps_its_count(self, absent: CacheBench) -> None:
         await absent.open(absent.leased(1, for_ms=-5_000, receives=4, receive_number=9))
 
+        await absent.reveal()
         received = (await absent.take()).received
 
         assert [one.receive_count for one in received] == [5]

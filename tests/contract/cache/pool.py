@@ -88,14 +88,17 @@ class PoolRules:
 
     async def test_rate_outlives_an_emptied_tenant(self, pool):
         await configure(pool, tenant_rate=2)
-        await pool.put(1, 2, group="a")
+        await pool.put(1, group="a")
         await pool.remove(*of(await pool.take()))
-        await pool.put(3, 4, 5, group="a")
-        assert of(await pool.take()) == []
+        await pool.put(2, 3, 4, group="a")
+        held = await pool.take()
+        assert of(held) == []
+        assert pool.is_near(held.wait_ms, 500)
 
-        await pool.run_out(1_000)
-
-        assert of(await pool.take()) == [3, 4]
+        await pool.advance(500)
+        assert of(await pool.take()) == [2]
+        await pool.run_out(5_000)
+        assert of(await pool.take()) == [3]
 
     async def test_blocked_zones_are_not_in_line(self, pool):
         await configure(pool, zone_concurrency=1, tenants={"paused": TenantLimits(is_paused=True)})

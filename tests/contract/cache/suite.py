@@ -20,6 +20,7 @@ from tests.contract.cache.epochs import EpochRules
 from tests.contract.cache.fair import FairRules
 from tests.contract.cache.fifo import FifoRules
 from tests.contract.cache.fill import FillRules
+from tests.contract.cache.flow import FlowRules
 from tests.contract.cache.inspection import LookRules
 from tests.contract.cache.leases import LeaseRules
 from tests.contract.cache.order import StandardRules
@@ -44,6 +45,7 @@ class CacheContract(
     SendRules,
     FairRules,
     FillRules,
+    FlowRules,
     EpochRules,
     ContentRules,
     TimeRules,

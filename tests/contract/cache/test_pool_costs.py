@@ -98,5 +98,6 @@ async def test_emptied_zones_leave_nothing_in_redis(redis_process, admin):
 
         await bench.remove(*range(1, 10))
         await bench.run_out(1_000)
+        await bench.run_out(100)  # The slack of the tenants' rates.
 
         assert measure() == empty

@@ -23,4 +23,4 @@ def is_known(key: bytes) -> bool:
     if key in SERVER_KEYS:
         return True
     tag, _, name = key.partition(b"}:")
-    return tag.startswith(b"cqs:{") and (name in _NAMES or name.startswith(b"attempt:"))
+    return tag.startswith(b"cqs:{") and (name in _NAMES or name == b"lock" or name.startswith(b"attempt:"))

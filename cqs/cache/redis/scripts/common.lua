@@ -3,7 +3,8 @@
 -- Keys of one shard, all with one hash tag and one expiry. A shard is created with all keys that its kind needs, each
 -- holding the member or field BLANK: so none is ever empty, and none loses its expiry:
 --   state   hash  core = see `write_core` in shard.lua; epoch; number = the last receive number; FIFO: turn, front,
---                 top = the highest sequence; bare, see remove.lua; more in a partial shard, see overflow.lua
+--                 top = the highest sequence; bare, see remove.lua; paced = the last slot of the queue's rate; more in a
+--                 partial shard, see overflow.lua
 --   meta    hash  address -> "sent_ms sequence group": every message of the shard; never changes
 --   body    hash  address -> content, where it is kept
 --   hidden  hash  address -> its last lease: "ends_ms number count first_ms place mark". ends_ms 0 = ready again; place
@@ -19,6 +20,7 @@
 --   ears    zset  nodes where receives wait for this shard, see waiters.lua
 --   pops    hash  the leases of messages that pops are deleting, see pops.lua
 --   attempt:ID string                    the answer of a take with a request id, with an expiry of its own
+--   lock    string the lock of a queue with several shards, with an expiry of its own, see lock.lua
 -- Keys of the server:
 --   cqs:vesting zset   "tag:kind" of each shard with work, by its time
 --   cqs:receives cqs:receives:old        what the calls of SDKs have taken, see attempts.lua

@@ -23,7 +23,7 @@ local function read_entries(s, words, from)
       m.standing, m.sequence = standing, s.is_fifo and string.match(m.meta, ' (%d+)')
       if standing ~= '0' then
         local visible, is_flight, number, count, first = string.match(standing, '^(%d+) (%d) (%d+) (%d+) (%d+)$')
-        m.visible, m.is_flight, m.number = tonumber(visible), is_flight == '1', number
+        m.visible, m.is_flight, m.number = tonumber(visible), is_flight == '1' and visible ~= '0', number
         m.count, m.first = tonumber(count), tonumber(first)
       end
       fresh[#fresh + 1] = m
@@ -96,6 +96,8 @@ local function add_delayed(s, line, messages)
     expect(s, m.visible)
     if s.is_pool then
       line.delay(m)
+    elseif s.is_fifo and m.count > 0 then -- It backs off, see transitions.lua.
+      line.start(m)
     end
   end
   call_many('ZADD', DUE, words)

@@ -108,6 +108,6 @@ call('HSET', BASE .. 'replays', slot, table.concat(answer))
 if ARGV[16] then
   local superseded
   -- include: keep_attempts
-  words[#words + 1] = superseded and { 'r', 0, 0, {}, {}, 0, 0, 0, superseded, {} }
+  words[#words + 1] = superseded and { 'r', 0, 0, {}, {}, 0, 0, 0, superseded, {}, -1 }
 end
 return words

@@ -1,5 +1,5 @@
 -- include: common shard tombstones entries transitions
--- A page of entries read from the store: ready, delayed or, with an unexpired lease, in flight. The last page makes the
+-- A page of entries read from the store: ready, delayed or, with a lease, in flight. The last page makes the
 -- shard ready and notifies every node, because nodes whose receives waited for an earlier life of the shard are not in
 -- its ears. Skips known and removed messages.
 -- Keys: all of the shard, cqs:vesting.
@@ -69,7 +69,7 @@ end
 local filled, ready, delayed = {}, {}, {}
 local number = tonumber(call('HGET', STATE, 'number'))
 for _, m in ipairs(fresh) do
-  if m.visible <= now then
+  if m.visible <= now and not m.is_flight then
     local side = s.is_ready and ready or filled
     side[#side + 1] = m
   elseif m.is_flight then

@@ -19,7 +19,7 @@ local function is_empty(s, messages)
   if s.is_pool then
     -- include: pointers
     local pointers = make_pointers()
-    return version <= pointers.version and not pointers.head()
+    return version <= pointers.version and not pointers.head() and not (messages > hidden and pointers.next_window())
   end
   if s.is_fifo and s.delayed > 0 and call('ZCOUNT', DUE, '-inf', now) > 0 then
     return false

@@ -1,8 +1,8 @@
 -- include: common shard transitions
--- Changes when the newest lease of a message ends; a time not after now makes it ready at once. On a standard shard the
+-- Changes when the newest lease of a message ends; a time not after now ends it at once. On a standard shard the
 -- newest lease may do so even after it expired. The take that issued it can't be replayed any more (mark).
 -- Keys: state, meta, hidden, due, the line's, cqs:vesting.
--- ARGV: address, receive number, until, may_shorten 1|0. Returns done|gone|stale.
+-- ARGV: address, receive number, until, may_shorten 1|0, and the back-off if any. Returns done|gone|stale.
 
 local address, number, ends = ARGV[5], ARGV[6], tonumber(ARGV[7])
 
@@ -16,23 +16,17 @@ local has_right
 if s.is_fifo then
   has_right = is_living(m, number)
 else
-  has_right = m.number == number and number ~= '0' and not (s.is_pool and m.ends == 0 and call('ZSCORE', DUE, address))
+  has_right = m.number == number and number ~= '0' and not (s.delayed > 0 and m.ends == 0 and call('ZSCORE', DUE, address))
 end
 if not has_right then
   return 'stale'
 end
 if ARGV[8] == '0' then
-  ends = math.max(ends, m.ends > 0 and m.ends or s.delayed > 0 and tonumber(call('ZSCORE', DUE, address)) or 0)
+  ends = math.max(ends, m.ends)
 end
 -- include: order
 m.mark = 1
 if ends > now then
-  if m.ends == 0 and s.delayed > 0 and call('ZSCORE', DUE, address) then
-    call('ZADD', DUE, ends, address)
-    expect(s, ends)
-    close(s)
-    return 'done'
-  end
   if m.ends == 0 then
     line.leave(m)
     m.place = m.place + (s.is_pool and 0 or 1)
@@ -40,8 +34,11 @@ if ends > now then
   end
   hide(s, m, ends)
 elseif m.ends > 0 then
-  unhide(s, line, { m })
-  line_up(s, line, { m })
+  -- include: backoff
+  if not (ARGV[9] and back_off(s, line, m, ends, ARGV[9])) then
+    unhide(s, line, { m })
+    line_up(s, line, { m })
+  end
   s.freed = 1
 end
 line.save()

@@ -2,15 +2,15 @@
 --
 --   line     zset  turn + tenant, by virtual time        zones    zset  tenant + turn + rest of the zone, all of score 0
 --   turns    hash  tenant or zone -> its turn            windows  zset  tenants, by the end of their rate's window
---   spent    hash  tenant -> deliveries in its window    limits   zset  tenant + "weight concurrency rate paused",
---                                                                       each - if it is the default; all of score 0
+--   spent    hash  tenant -> its last slot, negative     limits   zset  tenant + "weight concurrency rate paused",
+--                  unless its window holds it                           each - if it is the default; all of score 0
 -- In the state: pool = "version dequeue_max zone_concurrency tenant_concurrency tenant_rate"; turn, the last one given
 -- out; time, the virtual time of the tenant that was served last.
 
 local READY, LEASED, DELAYED = BASE .. 'ready', BASE .. 'leased', BASE .. 'delayed'
 local LINE, ZONES, TURNS = BASE .. 'line', BASE .. 'zones', BASE .. 'turns'
 local WINDOWS, SPENT, LIMITS = BASE .. 'windows', BASE .. 'spent', BASE .. 'limits'
-local STRIDE, WINDOW_MS, TURN_DIGITS = 55440, 1000, 14
+local STRIDE, SLACK_MS, TURN_DIGITS = 55440, 21, 14
 
 local function page_of(key, prefix, after, limit)
   local from = (after ~= '' and not is_before(after, prefix)) and '(' .. after or '[' .. prefix
@@ -80,7 +80,7 @@ local function make_pointers()
     local own = limits_of(tenant)
     if own.is_paused or not first_of(ZONES, tenant)
       or (own.concurrency > 0 and count_of(LEASED, tenant) >= own.concurrency)
-      or (own.rate > 0 and tonumber(call('HGET', SPENT, tenant) or 0) >= own.rate) then
+      or (own.rate > 0 and tonumber(call('HGET', SPENT, tenant) or 0) > 0) then
       return withdraw(LINE, tenant)
     end
     return enter(LINE, tenant, time + math.floor(STRIDE / own.weight))
@@ -130,24 +130,42 @@ local function make_pointers()
     withdraw(LINE, cut_tenant(zone))
   end
 
+  local function open_window(s, tenant, spent, ends)
+    call('HSET', SPENT, tenant, text(spent))
+    call('ZADD', WINDOWS, ends, tenant)
+    expect(s, ends)
+  end
+
   function pointers.count_delivery(s, zone)
     local tenant = cut_tenant(zone)
-    if limits_of(tenant).rate > 0 and call('HINCRBY', SPENT, tenant, 1) == 1 then
-      call('ZADD', WINDOWS, now + WINDOW_MS, tenant)
-      expect(s, now + WINDOW_MS)
+    if limits_of(tenant).rate > 0 then
+      -- include: pace
+      local interval = compute_interval(limits_of(tenant).rate)
+      local slot = find_slot(math.abs(call('HGET', SPENT, tenant) or 0), interval)
+      local wait = wait_for_slot(slot + interval)
+      open_window(s, tenant, wait > 0 and slot or -slot, now + (wait > 0 and wait or SLACK_MS))
     end
   end
 
-  function pointers.close_windows(limit)
+  function pointers.close_windows(s, limit)
     local unblocked = 0
     for _, tenant in ipairs(call('ZRANGEBYSCORE', WINDOWS, '-inf', now, 'LIMIT', 0, limit)) do
+      local spent = tonumber(call('HGET', SPENT, tenant) or 0)
       call('ZREM', WINDOWS, tenant)
-      call('HDEL', SPENT, tenant)
-      if offer_tenant(tenant) then
-        unblocked = unblocked + math.max(1, limits_of(tenant).rate)
+      if spent > 0 then
+        open_window(s, tenant, -spent, now + SLACK_MS)
+        unblocked = unblocked + (offer_tenant(tenant) and 1 or 0)
+      else
+        call('HDEL', SPENT, tenant)
       end
     end
     return unblocked
+  end
+
+  -- When the next window ends, or nil.
+  function pointers.next_window()
+    local first = call('ZRANGE', WINDOWS, 0, 0, 'WITHSCORES')
+    return first[1] ~= BLANK and tonumber(first[2]) or nil
   end
 
   return pointers

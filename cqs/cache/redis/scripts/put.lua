@@ -1,5 +1,5 @@
 -- include: common
--- Adds messages: ready, delayed or, with an unexpired lease, in flight. Skips known and recently removed ones; later
+-- Adds messages: ready, delayed or, with a lease, in flight. Skips known and recently removed ones; later
 -- takes get higher numbers than all leases passed in.
 -- Keys: state, meta, hidden, due, body, tomb (read), the line's, cqs:vesting.
 -- ARGV: epoch ('' = any), window (0 = none), capacity (0 = none), then messages, see entries.lua. Returns the
@@ -43,7 +43,7 @@ local function admit(messages)
     if is_needed or not (is_behind or (window > 0 and is_full)) then
       admitted[#admitted + 1] = m
       top = s.is_fifo and m.sequence > top and m.sequence or top
-      ready = ready + (m.visible <= now and 1 or 0)
+      ready = ready + (m.visible <= now and not m.is_flight and 1 or 0)
       delayed = delayed + (m.visible > now and not m.is_flight and 1 or 0)
       if o and s.is_ready and m.number ~= '0' then
         o.change = o.change - 1
@@ -98,7 +98,7 @@ if #fresh > 0 then
   -- include: order
   local ready, delayed = {}, {}
   for _, m in ipairs(fresh) do
-    if m.visible <= now then
+    if m.visible <= now and not m.is_flight then
       ready[#ready + 1] = m
     elseif m.is_flight then
       line.start(m)

@@ -1,7 +1,7 @@
 -- include: common shard transitions
--- Makes a page of the delayed messages visible at sent time + delay_ms. A first walk moves those that become visible
--- sooner, earliest first; a second walk moves those that become visible later, latest first: so a take between two
--- pages finds no visible message that was sent after one still hidden.
+-- Makes a page of the delayed messages that were never received visible at sent time + delay_ms. A first walk moves
+-- those that become visible sooner, earliest first; a second walk moves those that become visible later, latest first:
+-- so a take between two pages finds no visible message that was sent after one still hidden.
 -- Keys: state, meta, hidden, due, the line's, cqs:vesting.
 -- ARGV: delay_ms, cursor ('' = from the start), page size, second walk 1|0. Returns the cursor of the next page, which
 -- is the due time of this page's last message, or '' when this was the last page.
@@ -27,7 +27,7 @@ for i = 1, #page, 2 do
 end
 for i, m in ipairs(load(addresses)) do
   local at = m and sent_of(m) + delay
-  if m and m.ends == 0 and is_later == (at > tonumber(page[2 * i])) then
+  if m and m.ends == 0 and m.count == 0 and is_later == (at > tonumber(page[2 * i])) then
     if at > now then
       call('ZADD', DUE, 'XX', at, m.address)
       expect(s, at)

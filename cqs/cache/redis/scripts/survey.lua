@@ -3,9 +3,9 @@
 -- shard where nothing is removed or taken any more, and tenants that have become idle by themselves; does not extend the
 -- life of an idle shard.
 -- Keys: the state of each shard.
--- Returns for each {residency a|i|r, epoch, ready, in flight, delayed, groups in flight, noisy groups, sent time of the
--- oldest and of the line's head ('' = none), how many places in the line are taken; of a pool also how many tenants and
--- zones have a pointer; of a partial shard {start, count, notes} and count_grouped}, or {} when it is absent.
+-- Returns for each {residency a|i|r, epoch, paced, ready, in flight, delayed, groups in flight, noisy groups, sent time
+-- of the oldest and of the line's head ('' = none), how many places in the line are taken; of a pool also how many tenants
+-- and zones have a pointer; of a partial shard {start, count, notes} and count_grouped}, or {} when it is absent.
 
 local AGE_SAMPLE = 64
 local sweeps_left, prunes_left = SWEEP_MAX, 500
@@ -51,9 +51,9 @@ local function look()
     return {}
   end
   tidy(s)
-  local messages, epoch = call('HLEN', META) - 1, call('HGET', STATE, 'epoch')
+  local messages, epoch, paced = call('HLEN', META) - 1, unpack(call('HMGET', STATE, 'epoch', 'paced'))
   if messages == 0 and not s.is_fifo and not s.is_fair and not s.check then
-    return { s.residency, epoch, 0, 0, 0, 0, 0, '', '', 0, 0, 0 }
+    return { s.residency, epoch, paced, 0, 0, 0, 0, 0, '', '', 0, 0, 0 }
   end
   -- include: order
   local hidden = call('ZCARD', DUE) - 1
@@ -69,7 +69,7 @@ local function look()
     overflow = to_overflow(read_skips())
   end
   close(s, true)
-  return { s.residency, epoch, messages - hidden, hidden - s.delayed, s.delayed, line.groups_in_flight(), noisy,
+  return { s.residency, epoch, paced, messages - hidden, hidden - s.delayed, s.delayed, line.groups_in_flight(), noisy,
     oldest < NEVER and text(oldest) or '', head and text(sent_of(head)) or '', line.standing(),
     s.is_pool and call('ZCARD', BASE .. 'line') - 1 or 0,
     s.is_pool and call('ZCARD', BASE .. 'zones') - 1 or 0, overflow, overflow and count_grouped(s) }

@@ -4,7 +4,8 @@
 -- dead. A FIFO shard with delayed messages first reveals what is due, and takes nothing if more may be.
 -- Keys: state, meta, body, hidden, due, the line's, replays and replayed or attempt:ID, cqs:vesting.
 -- ARGV: count_max, visibility_ms, retention_ms, receive_count_max (0 = no limit), in_flight_max, request id, replay_ms,
--- slot, is_waiting 1|0, the pool's version (0 = no pool). For calls of SDKs (attempts.lua) also: the most bytes to
+-- slot, is_waiting 1|0, the pool's version (0 = no pool). With a rate or a back-off, the version is followed in its word
+-- by " interval_us paced_us " and the back-off if any. For calls of SDKs (attempts.lua) also: the most bytes to
 -- remember, their attempt, how many messages each gets, and the key of each ('' = none).
 -- An answer is kept as "request_id received_ms ends_ms" + tickets of 16 bytes of address and 16 digits of receive
 -- number. A request id with a slot is a node's own, and unique only until the slot is reused; one without a slot is a
@@ -14,7 +15,7 @@
 -- Returns received_ms, and address, meta, lease and body of each received message. If anything is unusual, one more
 -- element follows: {residency (o = the shard's settings are outdated), is_over_limit, is_unfinished, dead (as the
 -- received), expired addresses, revealed, is_low, is_replay, superseded addresses, the receive numbers that a retry has
--- replaced}. Unfinished: too many stale items were in front.
+-- replaced, wait_ms (-1 = none)}. Unfinished: too many stale items, or ended leases, were in front.
 
 local core = call('HGET', KEYS[1], 'core')
 local function try_fast_path()
@@ -33,7 +34,7 @@ local receive_count_max, in_flight_max = tonumber(ARGV[8]), tonumber(ARGV[9])
 local request, replay, slot, is_waiting = ARGV[10], tonumber(ARGV[11]), ARGV[12], ARGV[13] == '1'
 
 -- include: replays
-local find_held, superseded, replaced
+local find_held, superseded, replaced, wait_ms
 if ARGV[16] and ARGV[16] ~= '1' then
   -- include: retry
   find_held = announce(ARGV[18], tonumber(ARGV[16]), ARGV[15])
@@ -42,7 +43,7 @@ end
 use(KEYS[1])
 local s = core and open(core)
 if not s then
-  return { now, { 'a', 0, 0, {}, {}, 0, 0, 0, {}, {} } }
+  return { now, { 'a', 0, 0, {}, {}, 0, 0, 0, {}, {}, -1 } }
 end
 
 -- Appends the four words of each message.
@@ -68,9 +69,9 @@ local function make_reply(received_ms, received, is_over, is_unfinished, dead, e
   local words = tell({ received_ms }, received)
   local is_low = s.check and (#received == 0 or call('HLEN', META) - call('ZCARD', DUE) < LOW_WATER) and 1 or 0
   local unusual = is_over + is_unfinished + #dead + #expired + revealed + is_low + is_replay
-  if not s.is_ready or unusual > 0 or superseded or replaced then
+  if not s.is_ready or unusual > 0 or superseded or replaced or wait_ms then
     words[#words + 1] = { s.residency, is_over, is_unfinished, tell({}, dead), expired, revealed, is_low, is_replay,
-      superseded or {}, replaced or {} }
+      superseded or {}, replaced or {}, wait_ms or -1 }
   end
   return words
 end
@@ -125,11 +126,25 @@ local function write_leases(messages)
 end
 
 -- include: order
-local version = tonumber(ARGV[14])
+local version, interval, paced, backoff = string.match(ARGV[14], '^(%d+) ?(%d*) ?(%d*) ?(.*)$')
+version, interval = tonumber(version), tonumber(interval) or 0
 if s.is_pool ~= (version > 0) or (s.is_pool and version > line.pointers.version) then
-  return { now, { 'o', 0, 0, {}, {}, 0, 0, 0, {}, {} } }
+  return { now, { 'o', 0, 0, {}, {}, 0, 0, 0, {}, {}, -1 } }
+end
+if s.is_pool then
+  line.pointers.close_windows(s, REVEALED_MAX) -- reveal would come too late for them.
 end
 set_retention(s, line, retention)
+
+-- Backs off a message whose lease has ended at that time, if the queue has a back-off.
+local function is_backed_off(m, ended)
+  if backoff == '' then
+    return false
+  end
+  -- include: backoff
+  return back_off(s, line, m, ended, backoff)
+end
+
 local again, received_ms = repeated()
 if again then
   for _, m in ipairs(again) do
@@ -152,12 +167,17 @@ if held and #held > 0 then
 end
 local due = {}
 if s.is_fifo and s.is_ready and s.delayed > 0 then
-  for _, m in ipairs(load(call('ZRANGEBYSCORE', DUE, '-inf', now, 'LIMIT', 0, REVEALED_MAX))) do
-    due[#due + 1] = m or nil
+  local found = load(call('ZRANGEBYSCORE', DUE, '-inf', now, 'LIMIT', 0, REVEALED_MAX))
+  for _, m in ipairs(found) do
+    due[#due + 1] = m and not (m.ends > 0 and is_backed_off(m, m.ends)) and m or nil
   end
   unhide(s, line, due)
   line_up(s, line, due)
   s.freed = #due
+  if backoff ~= '' and #found == REVEALED_MAX and #due < REVEALED_MAX then
+    close(s)
+    return make_reply(now, {}, 0, 1, {}, {}, #due, 0)
+  end
 end
 local in_flight = call('ZCARD', DUE) - 1 - s.delayed
 local room = math.min(count_max, in_flight_max - in_flight)
@@ -166,6 +186,18 @@ local function wait()
   if is_waiting and s.is_ready and s.heard ~= string.match(ARGV[4], '^%S+') then
     -- include: waiters listen
     listen(s)
+  end
+end
+local function has_ready()
+  return call('HLEN', META) > call('ZCARD', DUE)
+end
+local first_slot
+if interval > 0 and s.is_ready and room > 0 and #due < REVEALED_MAX and has_ready() then
+  -- include: pace
+  first_slot = find_slot(math.max(tonumber(call('HGET', STATE, 'paced') or 0), tonumber(paced)), interval)
+  room = math.min(room, math.floor((now * 1000 - first_slot) / interval) + 1)
+  if room <= 0 then
+    is_over, wait_ms = 1, wait_for_slot(first_slot)
   end
 end
 if not s.is_ready or room <= 0 or #due == REVEALED_MAX then
@@ -211,17 +243,28 @@ if #leased > 0 then
   end
   write_leases(leased)
 end
+if first_slot and #received > 0 then
+  call('HSET', STATE, 'paced', text(first_slot + (#received - 1) * interval))
+end
 forget(expired)
 if ends > 0 and request ~= '' and #received > 0 then
   keep_answer(received)
 end
+local window = s.is_pool and #received == 0 and line.pointers.next_window()
+if window and has_ready() then
+  wait_ms = math.max(0, window - now)
+end
 local answer = make_reply(now, received, is_over, is_unfinished, dead, expired, #due, 0)
 if ends == 0 then
+  local visible = {}
   for _, m in ipairs(received) do
+    visible[#visible + 1] = not is_backed_off(m, now) and m or nil
+  end
+  for _, m in ipairs(visible) do
     line.unlock(m)
     expect_expiry(s, m)
   end
-  line_up(s, line, received)
+  line_up(s, line, visible)
   s.freed = #due + #received
 end
 if #leased + #expired == 0 and is_unfinished == 0 then

@@ -14,6 +14,11 @@ local function hide(s, m, at)
   expect(s, at)
 end
 
+-- Whether a delayed message backs off on a FIFO shard, whose line then counts it as in flight.
+local function holds_group(s, m)
+  return s.is_fifo and m.count > 0
+end
+
 local function undelay(s, line, m)
   s.delayed, s.is_changed = s.delayed - 1, true
   if s.is_pool then
@@ -33,6 +38,9 @@ local function unhide(s, line, messages)
       line.unlock(m)
     else
       undelay(s, line, m)
+      if holds_group(s, m) then
+        line.unlock(m)
+      end
     end
     if m.has_lease then
       m.ends = 0
@@ -71,6 +79,9 @@ local function remove(s, line, m, is_due)
     line.finish(m)
   elseif is_due then
     undelay(s, line, m)
+    if holds_group(s, m) then
+      line.finish(m)
+    end
   else
     line.leave(m)
   end

@@ -124,7 +124,7 @@ local function pool_line(s)
     local keys = call('ZRANGEBYSCORE', RESERVED, '-inf', now, 'LIMIT', 0, limit)
     call_many('ZREM', RESERVED, keys)
     call_many('HDEL', KEYED, keys)
-    return pointers.close_windows(limit)
+    return pointers.close_windows(s, limit)
   end
 
   function line.next_deadline()
