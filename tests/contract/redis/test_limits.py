@@ -13,10 +13,10 @@ shards = pytest.mark.parametrize("shards", ["1", "3"])
 
 
 @pytest.fixture
-async def nodes(redis_process, monkeypatch):
+async def nodes(own, monkeypatch):
     """Two nodes whose long polls never poll unasked."""
     monkeypatch.setattr("cqs.service.receive.POLL_S", 3_600)
-    async with Town(redis_process, clock=SystemClock()).running(2) as running:
+    async with Town(own, clock=SystemClock()).running(2) as running:
         yield running
 
 
