@@ -10,6 +10,7 @@ here, once each, as SQS writes them.
     │   ├── BatchRequestTooLong  UnsupportedOperation  ResourceNotFound  AccessDenied  RequestThrottled
     │   ├── InvalidClientTokenId  SignatureDoesNotMatch  RequestExpired  IncompleteSignature  MissingAuthenticationToken
     │   ├── InvalidParameter  NotFound  SubscriptionLimitExceeded  TagLimitExceeded      of SNS only
+    │   ├── QueueFull                an OverLimit: the queue is at its `cqs:max-messages`
     │   ├── Overloaded               a RequestThrottled: the call was shed, and had no effect
     │   └── ServiceUnavailable       503: nothing was done, or it is not known; the client should retry
     │       ├── Deposed              this server has ceased to serve during the call
@@ -167,6 +168,17 @@ class PurgeQueueInProgress(SqsError):
 
 class OverLimit(SqsError):
     """Raised when a call would exceed a quota, such as the size of a policy."""
+
+
+class QueueFull(OverLimit):
+    """Raised when a queue with a length limit refuses a message. `room` is how many of the call's messages fit."""
+
+    def __init__(self, queue: str, messages_max: int, room: int = 0) -> None:
+        super().__init__(
+            f"The queue {queue} is full: its tag cqs:max-messages is {messages_max}. "
+            "Send again when consumers have deleted messages, or raise the limit."
+        )
+        self.room = room
 
 
 class MessageNotInflight(SqsError):

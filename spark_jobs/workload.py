@@ -10,6 +10,7 @@ below, or from one of the papers that CQS builds on: CQS, BDQS, EQS, ZDMQ and Qu
     send_rate = 50.0       # messages per second and queue; 0 = as fast as possible
     bytes = 1000
     process_ms = 45
+    tags = { "cqs:rate" = 40 }
 
 `scaled` reduces a published workload and keeps its shape: fewer messages and, where there are many, fewer queues, but
 the same clients per queue, rates, sizes and pauses.
@@ -17,13 +18,14 @@ the same clients per queue, rates, sizes and pauses.
 
 import math
 import re
-from dataclasses import dataclass, fields, replace
+from dataclasses import dataclass, field, fields, replace
 from functools import cache
 from itertools import accumulate
 from pathlib import Path
 from typing import NamedTuple
 
-from cqs.errors import UnreadableText
+from cqs.errors import SqsError, UnreadableText
+from cqs.model.options.table import FLOW_TAGS
 from cqs.util.text import read_text
 from cqs.util.toml import parse_toml
 from spark_jobs.common.errors import BadWorkload
@@ -114,6 +116,8 @@ class Workload:
     """How long a queue must stay empty to count as drained; after a failed call, a visibility timeout longer."""
     has_workers: bool = False
     """A receiver hands its messages to workers, and polls on while they are processed."""
+    tags: dict[str, str] = field(default_factory=dict, hash=False)
+    """The flow controls of each queue, such as `cqs:rate`."""
 
     def __post_init__(self) -> None:
         if not _NAME.fullmatch(self.name):
@@ -134,6 +138,7 @@ class Workload:
         for name, limit in most.items():
             if getattr(self, name) > limit:
                 raise BadWorkload(f"{name} = {getattr(self, name)}: at most {limit:,} is possible.")
+        _check_tags(self.tags)
 
     @property
     def total(self) -> int:
@@ -158,6 +163,17 @@ class Workload:
         return replace(self, messages=each, queues=queues, ramp_ms=ramp_ms, fifo_queues=fifo_queues)
 
 
+def _check_tags(tags: dict[str, str]) -> None:
+    known = {one.name: one for one in FLOW_TAGS}
+    for name in tags:
+        if name not in known:
+            raise BadWorkload(f"tags: there is no {name}; a workload's queues take {', '.join(known)}.")
+        try:
+            known[name].parse(tags)
+        except SqsError as error:
+            raise BadWorkload(f"tags: {error}") from error
+
+
 def from_toml(path: str) -> Workload:
     """Reads a workload from a TOML file. Raises BadWorkload, which says what is wrong."""
     try:
@@ -166,12 +182,12 @@ def from_toml(path: str) -> Workload:
         raise BadWorkload(str(error)) from error
     except (OSError, ValueError) as error:
         raise BadWorkload(f"{path} can't be read: {error}") from error
-    known = {field.name: field for field in fields(Workload)}
+    known = {one.name: one for one in fields(Workload)}
     for name, value in table.items():
         if name not in known:
             raise BadWorkload(f"{path}: there is no {name}; a workload has {', '.join(known)}.")
         default = known[name].default
-        wanted = str if name == "name" else type(default)
+        wanted = {"name": str, "tags": dict}.get(name, type(default))
         is_number = wanted is float and type(value) is int
         if type(value) is not wanted and not is_number:
             raise BadWorkload(f"{path}: {name} = {value!r} should be of type {wanted.__name__}.")
@@ -179,6 +195,7 @@ def from_toml(path: str) -> Workload:
         raise BadWorkload(f"{path}: a workload needs a name.")
     if table.get("senders") == 0:
         raise BadWorkload(f"{path}: senders = 0: nothing would be sent and nothing proven.")
+    table["tags"] = {name: str(value) for name, value in table.get("tags", {}).items()}
     return Workload(**table)
 
 

@@ -142,8 +142,19 @@ def _pauses(context: RequestContext, queues: Sequence[Queue]) -> Iterator[Alarm]
 
 
 def _stalls_and_losses(context: RequestContext, is_wanted: Callable[[QueueName], bool]) -> Iterator[Alarm]:
-    """Yields an alarm for each queue that this node has seen stall, or lose messages to retention."""
+    """Yields an alarm for each queue that this node has seen stall, refuse sends, or lose messages to retention."""
     engine, here = context.console.engine, _describe_scope(context)
+    for stats in engine.metrics.queues:
+        ago_ms = context.now_ms - stats.refused_ms
+        is_recent = stats.refused and ago_ms < RECENT_MINUTES * 60_000
+        if (
+            is_recent
+            and is_wanted(name := QueueName(stats.account, stats.name))
+            and (queue := engine.registry.get(name))
+        ):
+            text = f"{queue.name} has refused messages{here}, the latest {duration(max(1_000, ago_ms))} ago"
+            text += ": it was at its cqs:max-messages."
+            yield Alarm(DANGER, -1e15, text, context.links.queue(queue), "Look")
     for name, stalled_s in engine.metrics.unserved.measure_stalls(engine.clock.monotonic_s()).items():
         if is_wanted(name) and (queue := engine.registry.get(name)):
             text = f"for {duration(round(stalled_s * 1_000))} its receives{here} have got nothing"

@@ -167,6 +167,7 @@ TABLE: dict[type[errors.SqsError], WireError] = {
     errors.QueueDeletedRecently: _modelled("QueueDeletedRecently", _PREFIX + "QueueDeletedRecently"),
     errors.PurgeQueueInProgress: _modelled("PurgeQueueInProgress", _PREFIX + "PurgeQueueInProgress", 403),
     errors.OverLimit: _modelled("OverLimit", status=403),
+    errors.QueueFull: _modelled("OverLimit", status=403),
     errors.MessageNotInflight: _modelled("MessageNotInflight", _PREFIX + "MessageNotInflight"),
     errors.ReceiptHandleIsInvalid: _modelled("ReceiptHandleIsInvalid"),
     errors.InvalidMessageContents: _modelled("InvalidMessageContents"),

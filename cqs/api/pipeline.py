@@ -358,6 +358,8 @@ class Pipeline:
     ) -> _Serving | None:
         """Checks and admits a group of sends, and adds it to `joined` or returns the coroutine that serves it alone. A
         request is too small to break the rule for the size of a batch."""
+        if queue.flow is not None and queue.flow.messages_max:
+            raise _NotJoinable
         engine, inputs, request_bytes = self._engine, [], 0
         needs_invocation = engine.tuning.is_retry_dedup_on and not queue.settings.is_fifo
         for call in group.calls:

@@ -367,6 +367,10 @@ class Coherence:
         """Returns whether the shard's cache has missed a change by this node."""
         return shard in self.dirty
 
+    def is_outdated(self, shard: Shard) -> bool:
+        """Returns whether the shard's cache is known to have missed a change by any node."""
+        return shard in self.dirty or shard in self.marks
+
     def count_dirty(self) -> int:
         return len(self.dirty)
 

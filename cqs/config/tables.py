@@ -36,9 +36,10 @@ class Table:
         return text
 
     def read_texts(self, key: str) -> dict[str, str]:
-        """Returns a table of scalars, converted to text as AWS writes it: true → "true", 60 → "60"."""
-        table = self.values.get(key, {})
-        if not isinstance(table, dict) or not all(isinstance(value, str | int) for value in table.values()):
+        """Returns a table of scalars, converted to text as AWS writes it: true → "true", 60 → "60". Only a tag
+        may be a fraction."""
+        table, kinds = self.values.get(key, {}), (str, int, float) if key == "tags" else (str, int)
+        if not isinstance(table, dict) or not all(isinstance(value, kinds) for value in table.values()):
             raise self.refuse(key)
         texts = {name: str(value).lower() if isinstance(value, bool) else str(value) for name, value in table.items()}
         if key == "attributes":

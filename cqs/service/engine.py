@@ -21,6 +21,7 @@ from cqs.model.ids import Addresses
 from cqs.model.receipt import Receipts
 from cqs.model.sharding.meter import LoadMeter
 from cqs.model.sharding.policy import Periods
+from cqs.service.length.tally import Tallies
 from cqs.service.moves.table import MoveTable, StandaloneMoveTable
 from cqs.service.pools.rules import read_sequence
 from cqs.service.topics.registry import StandaloneTopicRegistry, TopicRegistry
@@ -119,6 +120,7 @@ class Engine:
     """Keeps an intent for each write that adds or ends messages. It is the journal, if there is one."""
     coalescer: Coalescer = field(init=False)
     meter: LoadMeter = field(init=False)
+    tallies: Tallies = field(init=False)
     moves: MoveTable = field(init=False)
     topics: TopicRegistry = field(init=False)
     signing_keys: SigningKeys = field(init=False)
@@ -159,6 +161,7 @@ class Engine:
         coalescer = Coalescer(ITEMS_MAX if self.tuning.is_coalescing_on else 0)
         object.__setattr__(self, "coalescer", coalescer)
         object.__setattr__(self, "meter", LoadMeter(self.clock))
+        object.__setattr__(self, "tallies", Tallies(self.clock))
         is_standalone = self.cluster.is_standalone
         object.__setattr__(self, "moves", StandaloneMoveTable() if is_standalone else MoveTable())
         topics = (StandaloneTopicRegistry if is_standalone else TopicRegistry)(self.store, self.rng)

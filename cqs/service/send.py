@@ -3,7 +3,8 @@
     send, send_batch, send_copy ─► check ─► route to shards ─► join concurrent sends ─► send_all ─► one commit
 
 The pipeline and the fan-out of a topic check and join their messages themselves, and call `send_all`. They leave an
-SDK's retry to `send` and `send_batch`, which wait for its other attempts (`cqs.coherence.retries`).
+SDK's retry to `send` and `send_batch`, which wait for its other attempts (`cqs.coherence.retries`). A queue's length
+limit (`cqs.service.length`) applies before the routing, so `send_all` knows nothing of it.
 
 A FIFO send first claims its deduplication id in the store. The claim returns either a new sequence number, or the
 earlier message with that id:
@@ -37,6 +38,8 @@ from cqs.model.queue import DedupScope, Queue, Settings
 from cqs.model.sharding.routing import find_shard
 from cqs.service import message_rules
 from cqs.service.engine import Engine
+from cqs.service.length import limit
+from cqs.service.length.sends import find_refusals
 from cqs.service.message_rules import MessageInput
 from cqs.service.pools import rules as pool_rules
 from cqs.service.pools import send as pool_send
@@ -75,15 +78,17 @@ async def send(engine: Engine, queue: Queue, given: MessageInput, sender_id: str
 
 async def send_copy(engine: Engine, queue: Queue, given: MessageInput, sender_id: str, replaced: int) -> Sent:
     """Sends a copy of a message as `send` does, except that in a pool its key does not make it a duplicate. `replaced`
-    is the address of a message whose key the copy takes over, or 0."""
+    is the address of a message whose key the copy takes over, or 0. Such a copy passes the length limit."""
     message_rules.check_copy(given, queue.settings)
     if is_pool := queue.pool is not None and not engine.tuning.is_strict:
         given = _check_for_pool(engine, queue, given)
     if not is_pool or pool_rules.read_key(given.attributes) is None:
-        (sent,) = await _route(engine, queue, [given], sender_id, "")
+        (sent,) = await (_route if replaced else _route_fitting)(engine, queue, [given], sender_id, "")
         if isinstance(sent, SqsError):
             raise sent
         return sent
+    if not (replaced or await limit.admit(engine, queue, 1)):
+        raise limit.refuse(engine, queue, 1)
     shard = queue.with_shard(find_shard(queue, "", given.group))
     addresses = engine.coherence.write_path.allocate_addresses(shard, 1)
     (message,) = _build_messages(queue.settings, [given], addresses, sender_id, engine.clock.now_ms())
@@ -99,10 +104,11 @@ async def send_batch(
     producer: str = "",
     *,
     needs_check: bool = True,
+    may_overfill: bool = False,
 ) -> list[Sent | SqsError]:
     """Sends several messages as `send` does, in one commit for each shard, and returns their results in order. A
     message that violates a rule fails alone. `needs_check` is False for a queue of the server's own, whose messages
-    need not follow SQS's rules."""
+    need not follow SQS's rules. With `may_overfill`, they pass the queue's length limit."""
     results: list[Sent | SqsError | None] = []
     good: list[MessageInput] = []
     for given in inputs:
@@ -112,7 +118,7 @@ async def send_batch(
             results.append(error)
         else:
             results.append(None)
-    sent = iter(await _send_once(engine, queue, good, sender_id, producer) if good else [])
+    sent = iter(await _send_once(engine, queue, good, sender_id, producer, may_overfill) if good else [])
     return [next(sent) if result is None else result for result in results]
 
 
@@ -205,11 +211,17 @@ def _warn_of_seconds(arn: str, minute: int) -> None:
 
 
 async def _send_once(
-    engine: Engine, queue: Queue, inputs: Sequence[MessageInput], sender_id: str, producer: str
+    engine: Engine,
+    queue: Queue,
+    inputs: Sequence[MessageInput],
+    sender_id: str,
+    producer: str,
+    may_overfill: bool = False,
 ) -> Sequence[Sent | SqsError]:
     """Stores checked messages. Those of a retry wait for its other attempts first."""
+    route = _route if queue.flow is None or may_overfill else _route_fitting
     if queue.settings.is_fifo:
-        return await _route(engine, queue, inputs, sender_id, producer)
+        return await route(engine, queue, inputs, sender_id, producer)
     retries, parts = engine.coherence.retries, [(queue, inputs)]
     if (call := inputs[0].invocation) is not None and call.is_repeat:
         await retries.wait_for_attempts(parts)
@@ -218,9 +230,20 @@ async def _send_once(
         queue = current
     retries.begin(parts)
     try:
-        return await _route(engine, queue, inputs, sender_id, producer)
+        return await route(engine, queue, inputs, sender_id, producer)
     finally:
         retries.end(parts)
+
+
+async def _route_fitting(
+    engine: Engine, queue: Queue, inputs: Sequence[MessageInput], sender_id: str, producer: str
+) -> Sequence[Sent | SqsError]:
+    """Stores the checked messages that the queue's length limit admits, and returns QueueFull for the others."""
+    refusals = await find_refusals(engine, queue, inputs)
+    fitting = [given for given, refusal in zip(inputs, refusals, strict=True) if refusal is None]
+    queue = engine.registry.of_uid(queue.uid) or queue  # It may have been purged or resharded during the count.
+    sent = iter(await _route(engine, queue, fitting, sender_id, producer) if fitting else ())
+    return [refusal or next(sent) for refusal in refusals]
 
 
 def _route(

@@ -376,6 +376,20 @@ groups:
           summary: "Messages of {{ $labels.queue }} have expired"
           description: "They reached the end of the retention period and were deleted."
           runbook: docs/guides/alerts.md#cqsmessagesexpired
+      - alert: CqsQueueFull
+        expr: >-
+          sum by (account, queue) (
+          increase(cqs_messages_refused_total[10m]) > 0
+          or (cqs_messages_refused_total > 0 unless cqs_messages_refused_total == last_over_time(cqs_messages_refused_total[1h] offset 10m))
+          and on (job, instance, worker) last_over_time(cqs_build_info[1h] offset 10m)
+          or cqs_messages_refused_total > 0 and on (job, instance, worker) time() - cqs_counters_start_timestamp_seconds < 600)
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.queue }} is full and refuses sends"
+          description: "It has reached its cqs:max-messages in the last ten minutes. Senders got the error OverLimit."
+          runbook: docs/guides/alerts.md#cqsqueuefull
       # An age includes a past delay. So where most waiting messages are delayed, it must also rise with the clock.
       - alert: CqsOldestMessageOld
         expr: >-

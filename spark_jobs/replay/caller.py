@@ -124,7 +124,8 @@ class Caller:
                 results[to_text(one.get("Id"))] = to_text(one.get("MessageId"))
         for one in failed:
             code, status = to_text(one.get("Code")), 400 if one.get("SenderFault") in (True, "true") else 500
-            results[to_text(one.get("Id"))] = CallFailed(code, code, status)
+            results[to_text(one.get("Id"))] = refusal = CallFailed(code, code, status)
+            refusal.is_transient |= code == "OverLimit"
         lacking = CallFailed("its answer lacks an entry")
         return [results.get(one["Id"], lacking) for one in entries]
 

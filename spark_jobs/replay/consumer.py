@@ -149,7 +149,7 @@ class Consumer:
             due = await self._pause(receivers.work_ms)
             if self._caller.rng.random() < receivers.quit_probability:
                 self._caller.observe("DeleteMessage", now_us(), [one.named | {"outcome": "quit"}])
-                self._caller.expect(self._lease_s)
+                self._caller.expect(self._lease_s + self.queue.bound_backoff_s())
                 self._scheduler.pending -= len(held) - place
                 return
             await self._steps.take("DeleteMessage", [one], due)
@@ -185,7 +185,8 @@ class Consumer:
         except CallFailed as error:
             hidden_s = 0 if (outcome := get_outcome(error)) == "failed" else self._lease_s
             caller.observe(RECEIVE, began_us, [call | {"outcome": outcome, "hidden_ms": hidden_s * 1_000}])
-            self.unanswered_s = max(self.unanswered_s, self._scheduler.now_s() + hidden_s + wait_s)
+            hidden_until_s = self._scheduler.now_s() + hidden_s + (hidden_s and queue.bound_backoff_s())
+            self.unanswered_s = max(self.unanswered_s, hidden_until_s + wait_s)
             raise
         ended_us, read = now_us(), [self._read(message, named, call) for message in messages]
         caller.observe(RECEIVE, began_us, [seen for seen, _ in read] or [call | {"outcome": "empty"}], ended_us)
@@ -212,8 +213,10 @@ class Consumer:
         attempt = max(seen_here, int(reported[:9]) if reported.isdecimal() else 0)
         steps = list(map(self._steps.adapt, attempts[attempt - 1])) if attempt <= len(attempts) else AT_ONCE
         if not steps:
-            self._caller.expect(self._lease_s)
+            self._caller.expect(self._lease_s + queue.bound_backoff_s(attempt))
         ends_ms = [max(0, step.after_ms - _TIMER_MS) + step.hidden_ms for step in steps if step.kind == HIDE]
+        if queue.backoff and steps and steps[-1].kind == HIDE:
+            self._caller.expect(ends_ms[-1] / 1_000 + queue.bound_backoff_s(attempt))
         named = {**named, "sender": content.sender, "index": content.index, "message_id": message_id}
         seen = {**named, **call, "outcome": DEAD_LETTERED if is_dead else "ok", "receive_count": attempt}
         seen["md5"], seen["is_intact"] = compute_md5(body), content.is_intact

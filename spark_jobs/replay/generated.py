@@ -58,7 +58,7 @@ def generate_calls(load: Workload, plan: Plan, label: str, seed: int, task: int,
 
 def _plan_queue(load: Workload, name: str) -> QueuePlan:
     return QueuePlan(
-        Definition(name, tags={"cqs:pool": "true"} if load.is_pool else {}),
+        Definition(name, tags=load.tags | ({"cqs:pool": "true"} if load.is_pool else {})),
         lease_ms=load.visibility_s * 1_000,
         receive_max=load.receive_max,
         is_consumed=not load.is_two_phase,

@@ -9,6 +9,7 @@ from typing import NamedTuple
 import msgspec
 
 from cqs.events import MESSAGE_ACTIONS, Definition
+from cqs.model.flow import Backoff
 from cqs.model.limits import MESSAGE_SIZE_MAX
 from spark_jobs.replay.protocol import Access
 from spark_jobs.replay.script import Event
@@ -108,6 +109,11 @@ class QueuePlan:
     url: str = ""
     is_pool: bool = False
     is_single_delivery: bool = False
+    backoff: Backoff | None = None
+
+    def bound_backoff_s(self, attempt: int = 32) -> float:
+        """Returns the longest back-off after this delivery of a message; by default, after any."""
+        return min(self.backoff.max_ms, self.backoff.min_ms << min(attempt, 32)) / 1_000 if self.backoff else 0.0
 
     @property
     def is_fifo(self) -> bool:

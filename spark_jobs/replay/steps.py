@@ -129,7 +129,8 @@ class Steps:
         items = [_build_item(action, one) for one in messages]
         due = await self._scheduler.acquire(0, due)
         if not await self._caller.call(action, self._queue, items, due, must_succeed=False):
-            self._caller.expect(self._lease_s)  # A message whose step was refused comes back when its lease ends.
+            # A message whose step was refused comes back when its lease and its back-off have ended.
+            self._caller.expect(self._lease_s + self._queue.bound_backoff_s())
         self._scheduler.release(0)
         self._scheduler.pending -= len(messages)
         hidden = [one for one in messages if one.next_step.kind == HIDE]

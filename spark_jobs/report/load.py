@@ -49,6 +49,7 @@ def _describe_workload(load: Workload) -> dict[str, str]:
     rate = f"{number(load.send_rate * load.queues)} messages/s in all, {number(load.send_rate)} per queue"
     groups = f", with {_counted(load.tenants, 'message group')}" if load.tenants else ""
     groups += ", as pools" * load.is_pool + f"; each a topic with {load.listeners:,} queues" * bool(load.listeners)
+    groups += "".join(f"; {name} = {value}" for name, value in load.tags.items())
     ramp = f"; the senders start {number(load.ramp_ms / 1_000)} s apart" if load.ramp_ms else ""
     receives = (
         f"up to {_counted(load.receive_max, 'message')} a call, visibility timeout {load.visibility_s:,} s, "

@@ -34,6 +34,7 @@ THRESHOLDS = {
     "CqsPauseForgotten": [f"> {alarms.PAUSED_RETENTION_SHARE_MAX} * cqs_retention_seconds"],
     "CqsOldestMessageNearRetention": [f"> {alarms.RETENTION_SHARE_MAX} * cqs_retention_seconds"],
     "CqsMessagesExpired": [f'{{queue!="{WORKERS_QUEUE}"}} > 0'],
+    "CqsQueueFull": [f"increase(cqs_messages_refused_total[{RECENT}]) > 0", "for: 0m"],
     "CqsOldestMessageOld": [
         f"age_seconds > {lasting.AGE_S_MAX} ",
         f"[{RECENT}]) < {lasting.AGEING_SHARE_MIN} * {60 * lasting.RECENT_MINUTES})",

@@ -8,11 +8,12 @@ from cqs.api.actions.message_attributes import parse_attributes
 from cqs.api.actions.sns.kept import find_recovery
 from cqs.api.context import Context
 from cqs.auth.restrictions import authorize_identity
-from cqs.errors import BatchRequestTooLong, InvalidParameterValue, SqsError
+from cqs.errors import BatchRequestTooLong, InvalidParameterValue, QueueFull, SqsError
 from cqs.model import limits
 from cqs.model.queue import Queue, name_of_arn
 from cqs.service import import_checkpoints
 from cqs.service import import_messages as importing
+from cqs.service.length import limit
 from cqs.service.message_rules import MessageInput, size_of
 from cqs.service.topics.recovery import to_kept
 from cqs.shapes.batches import BatchResultErrorEntry
@@ -23,10 +24,13 @@ _Parse = Callable[[ImportEntry], importing.Imported]
 
 
 async def import_messages(context: Context, request: ImportMessagesRequest) -> ImportMessagesResult:
-    """Stores the entries up to the first that violates a rule, so that none overtakes it. Also requires permission to
-    send. Raises what `cqs.service.import_messages.store` raises."""
+    """Stores the entries up to the first that violates a rule or does not fit, so that none overtakes it. Also requires
+    permission to send. Raises what `cqs.service.import_messages.store` raises."""
     queue = await _find_queue(context, request.queue_url)
     imports, failed = _parse_entries(request.entries, partial(_parse_entry, context, queue))
+    if imports and (room := await limit.admit(context.engine, queue, len(imports))) < len(imports):
+        error = limit.refuse(context.engine, queue, len(imports) - room)
+        imports, failed = imports[:room], parameters.failed_entry(str(room), error)
     stored = await importing.store(context.engine, queue, imports, context.caller.sender_id) if imports else []
     return ImportMessagesResult(message_ids=stored, failed=failed)
 
@@ -45,9 +49,12 @@ async def continue_import(context: Context, request: ContinueImportRequest) -> C
     if request.entries and new == old:
         raise InvalidParameterValue.of(new, "NewCheckpoint", "Must differ from OldCheckpoint if there are entries.")
     imports, failed = _parse_entries(request.entries, parse) if request.entries else ([], None)
-    checkpoint = await import_checkpoints.advance(
-        context.engine, queue, request.import_id, old, old if failed else new, imports, context.caller.sender_id
-    )
+    try:
+        checkpoint = await import_checkpoints.advance(
+            context.engine, queue, request.import_id, old, old if failed else new, imports, context.caller.sender_id
+        )
+    except QueueFull as error:
+        checkpoint, failed = old, parameters.failed_entry(str(error.room), error)
     return ContinueImportResult(checkpoint=checkpoint, failed=failed)
 
 

@@ -296,7 +296,7 @@ class Migration:
 
     def _store(self, queue: QueueMove, messages: Sequence[Message]) -> list[Message]:
         """Imports the messages, and returns those that the target has stored. A refusal stops a FIFO queue, so that
-        nothing overtakes."""
+        nothing overtakes, and any queue whose target is full."""
         target = self._targets[queue.line.name]
         entries = [self._to_entry(message, target) for message in messages]
         stored: list[Message] = []
@@ -309,7 +309,7 @@ class Migration:
                 if (refused := messages[start].message_id) not in queue.refused:
                     self._warn(f"{target.line.name}: the target refuses message {refused}: {result.failed.message}")
                 queue.refused.add(refused)
-                queue.is_stopped |= _is_fifo(queue)
+                queue.is_stopped |= _is_fifo(queue) or result.failed.code == "OverLimit"
                 start += 1
         return stored
 

@@ -25,6 +25,7 @@ from cqs.coherence.state.dirty_set import DirtySet
 from cqs.coherence.state.epochs import Epochs
 from cqs.coherence.state.idle import IdleQueues
 from cqs.errors import OutcomeUnknown, ServiceUnavailable, StoreBehind, StoreUnavailable, after_a_write
+from cqs.model import limits
 from cqs.model.message import Message
 from cqs.model.queue import Queue
 from cqs.model.sharding.shard import shard_of
@@ -86,6 +87,15 @@ class FifoPath(Mechanism):
             return await self._append_admitted(parts, window_ms)
         finally:
             self._under_way[server] -= 1
+
+    async def find_owners(self, queue: Queue, wanted: Sequence[Wanted]) -> list[int]:
+        """Returns the address that each deduplication id would belong to, and leaves the free ids free. It claims and
+        releases them, since only a claim waits for an append that is under way."""
+        self._admit(queue)
+        await self.cross_dc.check_fifo_sender(queue)
+        claims = await self.store.claim(queue, wanted, limits.DEDUP_WINDOW_MS)
+        await self.store.release(queue, [claim.address for claim in claims if claim.is_new])
+        return [claim.address for claim in claims]
 
     def _admit(self, queue: Queue) -> str:
         """Returns the name of the queue's cache server, or "". Raises StoreBehind if consumers need all its time."""

@@ -74,7 +74,8 @@ class Pools(Mechanism):
         while keyed:
             with after_a_write("Some of the messages may have been stored."):
                 found = await self._find_originals(queue, keyed, owners)
-                following = await self._find_following(queue, found, successors)
+                holders = {address: first.address for address, first in found.items()}
+                following = await self._find_following(queue, holders, successors)
                 results |= {address: first for address, first in found.items() if address not in following}
                 waiting = [(one, owner) for one, owner in zip(keyed, owners, strict=True) if one.address not in results]
                 if not waiting or self.clock.monotonic_s() >= deadline_s:
@@ -139,11 +140,16 @@ class Pools(Mechanism):
             stored |= {one.address: one for one in earlier}
         return {one.address: stored[owner] for one, owner in zip(keyed, owners, strict=True) if owner in stored}
 
-    async def _find_following(
-        self, queue: Queue, originals: dict[int, Message], successors: Collection[int]
-    ) -> set[int]:
+    async def filter_taken(self, queue: Queue, keys: dict[int, KeyClaim], successors: Collection[int]) -> set[int]:
+        """Returns the numbers of the messages that would be duplicates, given their keys as claims without an address.
+        Reserves nothing."""
+        owners = zip(keys, await self.reserve_keys(queue, list(keys.values())), strict=True)
+        taken = {number: owner for number, owner in owners if owner}
+        return taken.keys() - await self._find_following(queue, taken, successors)
+
+    async def _find_following(self, queue: Queue, originals: dict[int, int], successors: Collection[int]) -> set[int]:
         """Returns the successors whose original may have been received: a job too many is better than one too few."""
-        owners = {one: first.address for one, first in originals.items() if one in successors and first.address != one}
+        owners = {one: first for one, first in originals.items() if one in successors and first != one}
         if owners:
             with contextlib.suppress(CacheUnavailable):
                 entries = await self.cache.lookup(shard_of(queue), list(owners.values()))

@@ -314,14 +314,19 @@ def _decode(row: Row, handlers: Mapping[str, Handler]) -> PreparedJob:
 def _is_pool_failure(result: str | Exception) -> bool:
     """Returns whether any other job would have failed too."""
     if isinstance(result, CallFailed):
-        return result.is_transient or result.status != 400
+        return _may_pass(result) or result.status != 400
     return isinstance(result, Exception)
+
+
+def _may_pass(error: Exception) -> bool:
+    """Returns whether the job may be taken without anybody's help, as when consumers make room in a full pool."""
+    return isinstance(error, CallFailed) and (error.is_transient or error.code == "OverLimit")
 
 
 def _back_off(tables: Tables, pool: str, failed: Mapping[Row, Exception]) -> None:
     alike = defaultdict(list)
     for row, error in failed.items():
-        most_s = RETRY_S_MAX if isinstance(error, CallFailed) and error.is_transient else RETRY_REFUSED_S_MAX
+        most_s = RETRY_S_MAX if _may_pass(error) else RETRY_REFUSED_S_MAX
         alike[str(error)[:500].replace("\0", ""), round(Backoff(1, most_s).compute_s(row.attempts))].append(row.id)
     for (reason, wait_s), ids in alike.items():
         _log.warning("%d jobs for the pool %s stay in the outbox, such as %s: %s", len(ids), pool, ids[0], reason)

@@ -22,7 +22,7 @@ import msgspec
 import structlog
 
 from cqs.cache.interface import Received, TakeRequest
-from cqs.errors import CqsError
+from cqs.errors import CqsError, QueueFull
 from cqs.model import ids, limits
 from cqs.model.dead_letter_reason import remove_failure
 from cqs.model.jobs.job_id import keep_job_id
@@ -31,6 +31,7 @@ from cqs.model.queue import Queue
 from cqs.model.sharding.shard import shard_of
 from cqs.service import revisibility
 from cqs.service.engine import Engine
+from cqs.service.length import limit
 from cqs.service.moves import tasks as move_tasks
 from cqs.service.moves.pace import size_batch, time_batch_ms
 from cqs.service.moves.table import ACTIVE, source_of
@@ -239,6 +240,8 @@ async def move_batch(engine: Engine, source: Queue, task: MoveTask, received: Se
                 if _is_cancelling(engine, task) or _explain_damage(engine, source, pending, messages):
                     break
                 failure = await _move_part(engine, source, task, messages, pending) or failure
+    except QueueFull as error:
+        failure = f"OverLimit: {error} The messages that were not moved are still there."
     except CqsError:
         await transfer.release(source, pending.values())
         raise
@@ -262,7 +265,7 @@ async def _move_part(
     engine: Engine, source: Queue, task: MoveTask, messages: Sequence[Message], pending: dict[int, Received]
 ) -> str:
     """Moves these messages to their targets, and removes the moved ones from `pending`. Returns why the task must fail,
-    or ""."""
+    or "". Raises QueueFull once a target has got the messages that fit."""
     failure = ""
     batches: dict[int, tuple[Queue, list[Move]]] = {}
     for message in messages:
@@ -273,10 +276,13 @@ async def _move_part(
         batch = batches.setdefault(target.uid, (target, []))[1]
         batch.append(Move(message.address, _as_new_message(engine, source, target, message)))
     for target, moves in batches.values():
-        arrived = await engine.coherence.transfer.move(source, target, moves)
+        room = await limit.admit(engine, target, len(moves))
+        arrived = await engine.coherence.transfer.move(source, target, moves[:room])
         engine.moves.count(task.handle, len(arrived))
-        for move in moves:
+        for move in moves[:room]:
             del pending[move.old_address]
+        if room < len(moves):
+            raise limit.refuse(engine, target, len(moves) - room)
     return failure
 
 

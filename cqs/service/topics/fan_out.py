@@ -10,6 +10,9 @@ called a copy. A copy that no queue accepts is kept in an internal queue, from w
 These are ordinary sends, so a queue may be of any kind. They start together in portions, and so share a commit where
 they can. Copies are far larger than the request that the node has admitted, so it sends few large portions at a time.
 
+A copy passes its queue's length limit. A refused one could be dropped, since the kept copies are bounded, and a failed
+publish would let one full queue stop all other subscribers.
+
 The copies that plain standard queues accept go to `joint_send` where it is available. All others are sent one queue at
 a time, and only that path deals with refusals and retries.
 """
@@ -229,9 +232,8 @@ class FanOut:
         if not may_deliver(self.mode, topic, queue, engine.clock.now_ms()):
             return [AccessDenied("The queue does not allow this topic to send to it.")] * len(envelopes)
         inputs = [one.build_input(subscription, _choose_dedup_id(queue, arn, subscription, one)) for one in envelopes]
-        attempt = partial(
-            send.send_batch, engine, queue, fit_groups(topic, queue, inputs), topic.account, self.producer
-        )
+        inputs = fit_groups(topic, queue, inputs)
+        attempt = partial(send.send_batch, engine, queue, inputs, topic.account, self.producer, may_overfill=True)
         try:
             results = await self.compiled.admission.send(attempt, engine.clock, self.repeats_until_s)
         except QueueDoesNotExist as error:

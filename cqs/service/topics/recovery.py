@@ -23,7 +23,7 @@ from cqs.auth.restrictions import authorize_identity
 from cqs.auth.topics import authorize_copies
 from cqs.cache.interface import State
 from cqs.coherence.paths.shard_router import split_by_shard
-from cqs.errors import InvalidParameterValue, ServiceUnavailable, SqsError
+from cqs.errors import InvalidParameterValue, QueueFull, ServiceUnavailable, SqsError
 from cqs.model import limits
 from cqs.model.identity import Caller, Mode
 from cqs.model.message import Attribute, Message
@@ -118,7 +118,8 @@ class Recovery:
 
     async def redrive(self, after: int | None, *, is_dead_letters: bool = False) -> Redriven:
         """Sends one page, the oldest first. Also raises InvalidParameterValue if the queue takes no copy at all, or the
-        subscription's dead letters can't be told from others. A webhook's copies only join its backlog."""
+        subscription's dead letters can't be told from others, and QueueFull, so that no copy overtakes one that did not
+        fit. A webhook's copies only join its backlog."""
         engine, target = self.engine, await self._find_target("RedriveSubscription", "SendMessage")
         subscription = self.subscription
         if subscription.is_pending:
@@ -144,7 +145,7 @@ class Recovery:
         for shard, indexes in split_by_shard(source, [one.shard for one in sent]):
             await self.engine.coherence.write_path.delete(shard, [sent[index].message.address for index in indexes])
         for result in results:
-            if isinstance(result, ServiceUnavailable):
+            if isinstance(result, ServiceUnavailable | QueueFull):
                 raise result
         return [str(result) for result in results if isinstance(result, SqsError)]
 

@@ -90,6 +90,7 @@ QUEUE_COUNTERS: dict[str, Metric] = {
         "Sends that were duplicates by deduplication id (only FIFO queues).",
         "NumberOfDeduplicatedSentMessages",
     ),
+    "refused": _of_queue("messages_refused", "Messages refused because the queue was at its `cqs:max-messages`."),
     "from_store": _of_queue(
         "messages_from_store", "Messages received from the store because the cache was unavailable (fallback)."
     ),

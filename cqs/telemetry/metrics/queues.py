@@ -31,8 +31,8 @@ class QueueStats:
     __slots__ = (
         "account", "arrived", "bodies_from_store", "dead_lettered", "deduplicated", "delete_times", "deleted",
         "empty_receives", "expired", "from_store", "given_back", "gone_ms", "hidden", "is_fifo", "name", "processing",
-        "purges", "receive_times", "received", "redelivered", "redriven", "revealed", "ring", "send_times", "sent",
-        "size_total", "sizes", "waits",
+        "purges", "receive_times", "received", "redelivered", "redriven", "refused", "refused_ms", "revealed", "ring",
+        "send_times", "sent", "size_total", "sizes", "waits",
     )  # fmt: skip
 
     def __init__(self, account: str, name: str) -> None:
@@ -46,6 +46,8 @@ class QueueStats:
         self.sent = self.received = self.deleted = self.empty_receives = self.deduplicated = self.redelivered = 0
         self.from_store = self.bodies_from_store = self.given_back = self.hidden = self.revealed = 0
         self.expired = self.dead_lettered = self.redriven = self.arrived = self.purges = 0
+        self.refused = self.refused_ms = 0
+        """How many messages the length limit has refused, and when it last did."""
         self.waits, self.processing = MessageTimes(), MessageTimes()
         """The times until the first receive, and from a receive to its delete."""
         self.sizes = [0] * SIZE_SLOTS

@@ -12,6 +12,7 @@ import sqlalchemy as sa
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session
 
+from cqs.client import CallFailed
 from cqs.consumer import PreparedJob
 from cqs.consumer.outbox import relay as relaying
 from cqs.consumer.outbox.tables import read_clock_ms
@@ -279,3 +280,19 @@ def test_stored_rows_are_sent_whole_unless_their_job_has_completed(engine, sql, 
         "cqs.deliver-at": "1700000001000",
         "tracestate": "a=b",
     }
+
+
+@pytest.mark.parametrize("engine", ["sqlite"], indirect=True)
+def test_jobs_stay_in_the_outbox_while_their_pool_is_full(shop, client, sql):
+    shop.note.enqueue_sync("first")
+    client.tag_queue(client.queue_url("jobs"), {"cqs:max-messages": "2"})
+    shop.leave("second", "third")
+    sql("UPDATE cqs_outbox SET attempts = 20")
+
+    shop.drain()
+
+    with pytest.raises(CallFailed, match="is full"):
+        shop.note.enqueue_sync("refused")
+    (reason,), (due_ms,) = sql("SELECT error FROM cqs_outbox"), sql("SELECT next_ms FROM cqs_outbox")
+    assert "is full" in reason and due_ms <= read_clock_ms() + 1_000 * relaying.RETRY_S_MAX
+    assert count_messages(client) == (2, 0, 0)

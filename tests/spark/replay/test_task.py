@@ -13,6 +13,7 @@ import pytest
 
 from cqs.client import CallFailed
 from cqs.events import Definition
+from cqs.model.flow import Backoff
 from spark_jobs.replay import observations, scheduler
 from spark_jobs.replay.caller import GONE_TRIES, PATIENCE_S, REFUSALS_MAX
 from spark_jobs.replay.consumer import DELETES_MAX
@@ -128,6 +129,15 @@ def bench(monkeypatch):
 def send(offset_ms, index, held_ms=0, size=200, key="", delay_ms=0):
     events = [Event(0, "received", 5_000), Event(held_ms, "deleted", 0)]
     return Call(offset_ms, [Entry(index, size, [Copy("q", delay_ms, events)])], key=key)
+
+
+def test_run_waits_for_a_message_that_backs_off(bench, monkeypatch):
+    monkeypatch.setitem(globals(), "LOAD", replace(LOAD, visibility_s=5 + 60))
+    events = [Event(0, "received", 5_000), Event(65_000, "received", 70_000), Event(65_001, "deleted", 0)]
+
+    bench.repeat([Call(0, [Entry(0, 200, [Copy("q", 0, events)])])], backoff=Backoff(60_000, 60_000))
+
+    assert bench.list_outcomes("delete") == ["ok"] and not bench.messages
 
 
 def test_run_ends_when_nothing_comes_and_nobody_sends(bench):

@@ -12,6 +12,7 @@ from cqs.errors import ConfigError
 from cqs.model.queue import QueueName
 from cqs.server.runtime import declared_queues, declared_topics
 from tests.support.engine import make_bench
+from tests.support.flow import FLOW, TAGS
 from tests.unit.config.sample_templates import TEMPLATES, summarize
 
 HEAD = """\
@@ -67,6 +68,18 @@ async def test_what_the_tools_write_is_created_at_each_start(name):
     assert bench.engine.registry.find(QueueName("000000000000", "orders-dev")).settings.visibility_ms == 45_000
     assert {topic.name for topic in await bench.store.list_topics()} & {"events", "events-dev"}
     assert loaded.origins["port"] == "default"
+
+
+async def test_a_template_sets_the_flow_controls(read):
+    listed = "".join(f"\n        - {{ Key: '{name}', Value: {value} }}" for name, value in TAGS.items())
+    resources = queue(f"QueueName: q\n      Tags:{listed}") + queue("QueueName: kept", "Kept")
+    bench = await make_bench()
+
+    await declared_queues.declare(bench.engine, read(resources).queues)
+
+    assert bench.engine.registry.find(QueueName("000000000000", "q")).flow == FLOW
+    with pytest.raises(ConfigError, match=r"cqs:rate.*from 0\.001"):
+        await declared_queues.declare(bench.engine, read(resources.replace("0.5", "fast")).queues)
 
 
 @pytest.mark.parametrize("stage", ["dev", "prod"])

@@ -350,6 +350,13 @@ CASES = {
         },
         {60: [DEAD], 61: []},
     ),
+    "CqsQueueFull": Case(
+        {
+            f"cqs_messages_refused_total{{{ORDERS}}}": "0x5 1x30",
+            'cqs_messages_refused_total{account="1", queue="roomy"}': "0x36",
+        },
+        {5: [], 7: [ORDERS], 20: []},
+    ),
     "CqsDeadLettersGrow": Case(
         {
             f"cqs_messages_dead_lettered_total{{{ORDERS}}}": "0+2x10 20x10",
@@ -487,6 +494,7 @@ def build_first_scrapes(counter: str, label: str, more: str = "") -> Case:
 
 MORE_CASES = [
     ("CqsMessagesExpired", build_first_scrapes("cqs_messages_expired_total", "queue")),
+    ("CqsQueueFull", build_first_scrapes("cqs_messages_refused_total", "queue")),
     ("CqsDeadLettersGrow", build_first_scrapes("cqs_messages_dead_lettered_total", "queue")),
     ("CqsTopicDropsCopies", build_first_scrapes("cqs_topic_copies_total", "topic", 'outcome="dropped"')),
     ("CqsJournalIncomplete", build_first_scrapes("cqs_journal_missing_events_total", "instance")),

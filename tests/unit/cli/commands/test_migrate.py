@@ -427,3 +427,14 @@ async def test_a_queue_whose_receives_delete_is_not_emptied(old, new):
 
     assert (result.exit_code, "remove its tag cqs:delivery" in str(result.exception)) == (1, True)
     assert await bodies(old, "orders") == ["one"]
+
+
+async def test_a_full_target_stops_its_queue_and_the_rest_stays_at_the_source(old, new):
+    await old.node.bench.send(old.node.world.standard, *"abcde")
+    await new.text("set", "orders", "-t", "cqs:max-messages=3")
+
+    result = await migrate(old, new, "orders")
+
+    assert result.exit_code and result.stderr.count("The queue orders is full") == 1
+    assert await bodies(new, "orders") == ["a", "b", "c"]
+    assert [one.body for one in await old.node.bench.stored(old.node.world.standard)] == ["d", "e"]

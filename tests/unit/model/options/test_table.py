@@ -7,8 +7,9 @@ import pytest
 from cqs.admin.forms.parse import Form
 from cqs.admin.forms.queue import PLAIN, read_settings, write_settings
 from cqs.config import queue_reference
+from cqs.model.flow import Flow
 from cqs.model.options.kinds import SECONDS
-from cqs.model.options.table import ATTRIBUTES, AUTOSCALER_TAGS, POOL_TAGS, TAGS, Fits, QueueAttribute
+from cqs.model.options.table import ATTRIBUTES, AUTOSCALER_TAGS, FLOW_TAGS, POOL_TAGS, TAGS, Fits, QueueAttribute
 from cqs.model.pool import Pool
 from cqs.model.queue import QueueName, Settings
 from cqs.model.sharding.sla import Sla
@@ -22,6 +23,7 @@ ROWS = ATTRIBUTES | TAGS
     [
         (Settings, ATTRIBUTES.values(), ["is_sse_asked"]),
         (Pool, POOL_TAGS, ["version", "tenants"]),
+        (Flow, FLOW_TAGS, []),
         (Sla, AUTOSCALER_TAGS.values(), ["low", "high", "is_dry_run"]),
     ],
 )
@@ -46,7 +48,7 @@ def test_row_is_complete(name):
         assert row.fits in (Fits.ALL, Fits.FIFO)
     else:
         assert name.startswith("cqs:")
-        assert not row.field or row.fits in (Fits.POOLS, Fits.AUTOSCALED)
+        assert not row.field or row.fits in (Fits.POOLS, Fits.AUTOSCALED) or row in FLOW_TAGS
     if kind.unit or kind.high:
         assert kind.unit and kind.low < kind.high
         scale = 1_000 if kind.unit == SECONDS and row.field.endswith("_ms") else 1

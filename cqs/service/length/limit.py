@@ -1,0 +1,112 @@
+"""Decides how many new messages a queue with a length limit takes.
+
+Each call counts the queue in the cache, which all nodes share. Nothing is reserved, so concurrent sends may all get
+the last place. While the cache can't count a shard, the store is counted now and then, and the nodes share the room
+that was left:
+
+    the cache has counted every shard ──► room = limit - count
+    it is down, filling or outdated ────► room = limit - last count - nodes * what this node has admitted since
+
+Dead letters, archived messages and the copies of a publish do not ask, since nobody would send them again.
+"""
+
+import asyncio
+from contextlib import suppress
+
+import structlog
+
+from cqs.cache.interface import ShardSummary
+from cqs.errors import CacheUnavailable, QueueFull, StoreUnavailable
+from cqs.model.queue import Queue
+from cqs.model.sharding.shard import shard_of
+from cqs.service import counts
+from cqs.service.engine import Engine
+from cqs.service.length.tally import Tally
+from cqs.util.failures import Work, report_progress
+
+SCAN_WAIT_S = 1.0
+"""How long after its beginning sends wait for a count in the store. Then they go by what is known so far."""
+REST_S_MIN, REST_PER_SCAN = 1.0, 10
+"""After a count in the store, the next one waits so many seconds, and so many times as long as that one took."""
+LOG_S = 60
+_WORK = Work("length limit", "Queues may be taken for fuller or emptier than they are.")
+_log = structlog.get_logger("cqs.flow")
+
+
+async def admit(engine: Engine, queue: Queue, wanted: int) -> int:
+    """Returns how many of `wanted` new messages the queue takes. The caller stores these, and calls `refuse` for the
+    others. Never raises."""
+    if queue.flow is None or (messages_max := queue.flow.messages_max) is None:
+        return wanted
+    tally, nodes = engine.tallies[queue], len(engine.cluster.membership.nodes)
+    key = "length", queue.storage_id, queue.version
+    (held, uncounted), _ = await engine.coalescer.call(key, [queue], lambda _: _count_cached(engine, queue))
+    if uncounted:
+        is_share_used = tally.admitted > 0 and tally.compute_room(messages_max, nodes) < wanted
+        is_due = is_share_used or engine.clock.monotonic_s() >= tally.rests_until_s
+        if is_due and (tally.scan is None or tally.scan.done()):
+            tally.began_s, tally.is_cached = engine.clock.monotonic_s(), False
+            work = _scan(engine, queue, tally, held, uncounted, messages_max)
+            tally.scan = engine.background.start(_WORK, f"count {queue.name}", work)
+        left_s = tally.began_s + SCAN_WAIT_S - engine.clock.monotonic_s()
+        if tally.scan is not None and not tally.scan.done() and left_s > 0:
+            await asyncio.wait([tally.scan], timeout=left_s)
+    else:
+        tally.counted, tally.admitted, tally.is_cached = held, 0, True
+    granted = min(wanted, tally.compute_room(messages_max, nodes))
+    tally.admitted += granted
+    return granted
+
+
+def refuse(engine: Engine, queue: Queue, count: int, room: int = 0) -> QueueFull:
+    """Counts and logs that the queue has refused so many messages, and returns the error for them."""
+    assert queue.flow is not None and queue.flow.messages_max is not None
+    stats, tally, now_s = engine.metrics.queues.meet(queue), engine.tallies[queue], engine.clock.monotonic_s()
+    stats.refused, stats.refused_ms = stats.refused + count, engine.clock.now_ms()
+    if now_s - tally.logged_s >= LOG_S:
+        tally.logged_s = now_s
+        _log.warning("queue_full", account=queue.account, queue=queue.name, limit=queue.flow.messages_max)
+    return QueueFull(queue.name, queue.flow.messages_max, room)
+
+
+async def _count_cached(engine: Engine, queue: Queue) -> tuple[int, list[Queue]]:
+    """Returns the number of messages in the shards that the cache can count, and the other shards."""
+    shards, held, uncounted = queue.list_readable(), 0, []
+    try:
+        summaries = await engine.coherence.idle.survey(list(map(shard_of, shards)))
+    except CacheUnavailable:
+        return 0, shards
+    for shard, summary in zip(shards, summaries, strict=True):
+        if summary is not None and _is_current(engine, shard, summary):
+            held += summary.counts.ready + summary.counts.in_flight + summary.counts.delayed
+        else:
+            uncounted.append(shard)
+    return held, uncounted
+
+
+def _is_current(engine: Engine, queue: Queue, summary: ShardSummary) -> bool:
+    """Returns whether the cache has counted the shard, and is not known to have missed a change of it."""
+    shard, homes = shard_of(queue), engine.cluster.homes
+    is_at_home = homes is None or homes.is_known_here(shard)
+    return summary.is_counted and is_at_home and not engine.coherence.is_outdated(shard)
+
+
+async def _scan(engine: Engine, queue: Queue, tally: Tally, held: int, shards: list[Queue], messages_max: int) -> None:
+    """Counts these shards in the store, up to the limit, and enters them into the tally with the `held` messages of the
+    other shards. It gives up if the store fails, or once the cache has counted the queue again."""
+    admitted, oldest_ms = tally.admitted, engine.clock.now_ms() - queue.settings.retention_ms
+    await counts.fill(engine, [queue], waits_ms=())
+    with suppress(StoreUnavailable):
+        for shard in shards:
+            async for page in engine.store.scan(shard):
+                if tally.is_cached:
+                    return
+                held += sum(one.sent_ms > oldest_ms for one in page)
+                tally.counted = max(tally.counted, held)
+                if held >= messages_max:
+                    break
+                report_progress()
+        if not tally.is_cached:
+            tally.counted, tally.admitted = held, tally.admitted - admitted
+    now_s = engine.clock.monotonic_s()
+    tally.rests_until_s = now_s + max(REST_S_MIN, REST_PER_SCAN * (now_s - tally.began_s))
