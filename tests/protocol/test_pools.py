@@ -78,8 +78,10 @@ async def test_emptied_zones_leave_nothing_behind(jobs):
     for number in range(8):
         await jobs.send("x", f"t{number % 3}/{number}", key="k", deliver_at=jobs.bench.clock.now_ms() + number)
     await jobs.advance(10)
-    for message in await jobs.receive():
-        await jobs.change(message, "complete")
+    while messages := await jobs.receive():
+        for message in messages:
+            await jobs.change(message, "complete")
+        await jobs.advance(200)
     await jobs.advance(1_000)
 
     zones = jobs.bench.cache._shards[shard_of(jobs.queue)].ledger.zones
