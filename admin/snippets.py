@@ -211,6 +211,7 @@ def _resend(params: Mapping[str, Any], names: Names) -> list[str] | None:
     options = _option("--to", target if target is None else names.of_url(target)) + _option(
         "--body", params.get("MessageBody")
     )
+    options += _option("--group", params.get("MessageGroupId"))
     options += ["--delete"] if params.get("DeleteOriginal") else []
     return _line("resend", options, names.of_url(params["QueueUrl"]), params["MessageId"])
 

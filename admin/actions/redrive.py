@@ -45,7 +45,7 @@ async def act(context: RequestContext, form: Form) -> ActionResult | web.StreamR
     which = form.chosen("preview" if form.has("preview") else "which", "Which", tuple(NEEDED), "chosen")
     queue, *_ = [context.queue(one) for one in NEEDED[which]]
     rate = form.number("rate", "Messages per second", 0, limits.MOVE_RATE_MAX, 0)
-    name, wanted = form.word("target"), read_letter_filter(form.text)
+    name, wanted = form.word("target"), read_letter_filter(form.text, context.now_ms)
     target = find_target(context, queue, name)
     if form.has("preview"):
         return redirect(context.links.queue(queue, "redrive", target=name, rate=rate or "", **wanted.write()))
@@ -105,9 +105,10 @@ class _Redrive:
         if self.chosen:
             await self._send_all(job, self.chosen)
             return
-        async with aclosing(matches.scan(self._engine, self._queue, self.wanted.matches)) as pages:
+        async with aclosing(matches.scan(self._engine, self._queue, self.wanted.matches, self.wanted)) as pages:
             async for page in pages:
                 job.seen += page.scanned
+                job.problem = job.problem or (matches.HELD if page.held else "")
                 await self._send_all(job, page.found[: job.total - job.done - job.failed] if job.total else page.found)
                 if not job.is_wanted or 0 < job.total <= job.done + job.failed:
                     return
@@ -171,6 +172,7 @@ class _Redrive:
             )
         except CqsError as error:
             return str(error)
+        self._context.console.recent_events.link(ids.text_of(message.address), resent.sent.message_id)
         job.expiries_removed += resent.is_expiry_removed
         return ""
 

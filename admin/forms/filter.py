@@ -1,39 +1,33 @@
-"""The message search filter: text, ID, group, tenant, attribute, a path in a JSON body, and send time. A message must
-match all given conditions."""
+"""The message search filter: text, ID, group, tenant, attribute, a path in a JSON body, source queue and time of
+arrival. A message must match all given conditions. A time without a zone is in UTC, as all that the console shows."""
 
 import re
-from datetime import UTC, datetime
+from collections.abc import Mapping
+from datetime import UTC
 
 import msgspec
 
-from cqs.cache.interface import Entry
+from cqs.model import ids
 from cqs.model.message import Message
-from cqs.service.peek import Filter
+from cqs.model.message_filter import Filter
+from cqs.util.moment import EXAMPLES, parse_moment_ms
 from cqs.util.search import compose, contains
 
 from ..context import RequestContext
 from ..render.envelopes import read_envelope
 from .tenant import UNGROUPED
 
-FIELDS = ("text", "id", "group", "tenant", "attribute", "json", "since", "until")
+FIELDS = ("text", "id", "group", "tenant", "attribute", "json", "from", "since", "until")
 _STEP = re.compile(r"\[([0-9]{1,6})\]|([^.\[\]]+)")
 
 
 class MessageFilter(Filter, frozen=True, kw_only=True):
-    """Extends the service's `Filter` by the console's search box, JSON path and send times. A condition that is None
-    matches every message."""
+    """Extends `Filter` by the console's search box and JSON path. A condition that is None matches every message."""
 
     search: str | None = None
     """What the search box holds: a part of the body, an ID, or `name=value` of an attribute or a JSON path."""
     json_path: str | None = None
     json_value: str | None = None
-    since_ms: int | None = None
-    until_ms: int | None = None
-
-    def admits(self, entry: Entry) -> bool:
-        """Checks the conditions that can be checked without the content."""
-        is_late = self.since_ms is None or entry.sent_ms >= self.since_ms
-        return is_late and (self.until_ms is None or entry.sent_ms <= self.until_ms) and super().admits(entry)
 
     def matches(self, message: Message) -> bool:
         """Returns whether the message's content meets the conditions. The JSON path may match a topic's envelope or the
@@ -64,25 +58,40 @@ def _is_found(message: Message, search: str) -> bool:
 
 
 def read_filter(context: RequestContext) -> MessageFilter:
-    """Returns the filter in the URL. An empty field matches any message, and UNGROUPED those without a group."""
-    attribute, has_value, value = context.query("attribute").strip().partition("=")
-    path, has_json_value, json_value = context.query("json").strip().partition("=")
-    return MessageFilter(
-        search=context.query("text") or None,
-        message_id=context.query("id").strip().lower() or None,
-        group=_read_name(context.query("group")),
-        tenant=_read_name(context.query("tenant")),
+    """Returns the filter in the URL. Raises as `parse_filter`."""
+    return parse_filter({name: context.query(name) for name in FIELDS}, context.now_ms)
+
+
+def parse_filter(fields: Mapping[str, str], now_ms: int) -> MessageFilter:
+    """Returns the filter of these FIELDS. An empty field matches any message, and UNGROUPED those without a group.
+    Raises InvalidParameterValue if the times are in the wrong order."""
+    given = {name: fields.get(name, "").strip() for name in FIELDS}
+    attribute, has_value, value = given["attribute"].partition("=")
+    path, has_json_value, json_value = given["json"].partition("=")
+    wanted = MessageFilter(
+        search=fields.get("text") or None,
+        message_id=normalize_id(given["id"]) or None,
+        group=_read_name(given["group"]),
+        tenant=_read_name(given["tenant"]),
         attribute=attribute.strip() or None,
         attribute_value=value.strip() if has_value else None,
         json_path=path.strip() or None,
         json_value=json_value.strip() if has_json_value else None,
-        since_ms=_moment(context.query("since")),
-        until_ms=_moment(context.query("until")),
+        source=given["from"] or None,
+        since_ms=_read_moment(given["since"], now_ms),
+        until_ms=_read_moment(given["until"], now_ms),
     )
+    wanted.check_times()
+    return wanted
+
+
+def normalize_id(text: str) -> str:
+    """Returns an id that CQS has made in lower case, and any other text as it is."""
+    return text.lower() if ids.read_time_ms(text.lower()) else text
 
 
 def _read_name(text: str) -> str | None:
-    return "" if text.strip() == UNGROUPED else text.strip() or None
+    return "" if text == UNGROUPED else text or None
 
 
 def is_filtering(context: RequestContext) -> bool:
@@ -91,18 +100,20 @@ def is_filtering(context: RequestContext) -> bool:
 
 def describe_unused(context: RequestContext) -> list[str]:
     """Returns a sentence for each field of the URL that is filled in, but sets no condition."""
-    wanted, name, time = read_filter(context), "a name before the =", "a time such as 2026-01-31T12:00"
-    fields = (
+    unused = list_unused({name: context.query(name) for name in FIELDS}, read_filter(context))
+    return [f"The filter {field} has no effect: it needs {needed}." for field, needed in unused]
+
+
+def list_unused(fields: Mapping[str, str], wanted: MessageFilter) -> list[tuple[str, str]]:
+    """Returns each field that is filled in but sets no condition of `wanted`, and what it needs."""
+    name, time = "a name before the =", f"a time such as {EXAMPLES}"
+    needs = (
         ("attribute", wanted.attribute, name),
         ("json", wanted.json_path, name),
         ("since", wanted.since_ms, time),
         ("until", wanted.until_ms, time),
     )
-    return [
-        f"The filter {field} has no effect: it needs {needed}."
-        for field, value, needed in fields
-        if value is None and context.query(field).strip()
-    ]
+    return [(field, needed) for field, value, needed in needs if value is None and fields.get(field, "").strip()]
 
 
 def at_path(body: str, path: str) -> tuple[object] | None:
@@ -126,13 +137,8 @@ def _as_text(value: object) -> str:
     return value if isinstance(value, str) else msgspec.json.encode(value).decode()
 
 
-def _moment(text: str) -> int | None:
-    """Parses a time such as "2026-01-31T12:00", by default in UTC, into ms. Returns None if it is not a time."""
+def _read_moment(text: str, now_ms: int) -> int | None:
     try:
-        moment = datetime.fromisoformat(text.strip().removesuffix("Z"))
+        return parse_moment_ms(text, now_ms, UTC)
     except ValueError:
-        return None
-    try:
-        return int(moment.replace(tzinfo=moment.tzinfo or UTC).timestamp() * 1_000)
-    except ValueError, OverflowError:
         return None

@@ -5,66 +5,78 @@ directly, and `without=error` those that report no error; `without=from,error` a
 """
 
 from collections.abc import Callable
+from datetime import UTC
 
-import msgspec
+from msgspec.structs import asdict, replace
 
 from cqs.model.message import Message
+from cqs.util.moment import write_moment
 
 from ..queries.dead_letters import Kind, classify
-from .filter import MessageFilter
+from .filter import MessageFilter, list_unused, parse_filter
 from .parse import BadInput
 
 _MAY_BE_EMPTY = ("from", "error")
 _NONE = {"from": "sent directly", "error": "without an error"}
-_LABELS = {"text": "search", "from": "from", "shape": "like", "error": "error"}
+_LABELS = {"text": "search", "shape": "like"}
+_SHARED = ("text", "attribute", "since", "until")
 
 
-class LetterFilter(msgspec.Struct, frozen=True):
-    """Selects dead letters by the search box and the parts of their `Kind`. None matches any value, and "" only the
+class LetterFilter(MessageFilter, frozen=True, kw_only=True):
+    """Extends the filter of messages by the parts of a dead letter's `Kind`. None matches any value, and "" only the
     empty one."""
 
-    text: str | None = None
-    source: str | None = None
     shape: str | None = None
     error: str | None = None
-
-    @classmethod
-    def of_kind(cls, kind: Kind) -> LetterFilter:
-        return cls(None, kind.source, kind.shape, kind.error)
 
     @property
     def is_filtering(self) -> bool:
         return self != LetterFilter()
 
+    def select_kind(self, kind: Kind) -> LetterFilter:
+        """Returns the filter of all dead letters of this kind in the same range of times."""
+        return LetterFilter(**asdict(kind), since_ms=self.since_ms, until_ms=self.until_ms)
+
     def matches(self, message: Message, kind: Kind | None = None) -> bool:
         """Returns whether the dead letter meets all conditions. `kind` saves classifying it again."""
-        kind = kind or classify(message)
-        pairs = ((self.source, kind.source), (self.shape, kind.shape), (self.error, kind.error))
-        return all(wanted in (None, own) for wanted, own in pairs) and MessageFilter(search=self.text).matches(message)
+        if self.shape is not None or self.error is not None:
+            kind = kind or classify(message)
+            if self.shape not in (None, kind.shape) or self.error not in (None, kind.error):
+                return False
+        return super().matches(message)
 
     def write(self) -> dict[str, str]:
-        """Returns the fields from which `read_letter_filter` makes this filter again."""
+        """Returns the fields from which `read_letter_filter` makes this filter again, also at a later time."""
         return _write(self._by_field())
 
     def describe(self) -> list[tuple[str, dict[str, str]]]:
         """Returns each condition in words, with the fields of the filter that lacks it."""
         values = self._by_field()
         return [
-            (f"{_LABELS[name]} {value}" if value else _NONE[name], _write(values | {name: None}))
+            (f"{_LABELS.get(name, name)} {value}" if value else _NONE[name], _write(values | {name: None}))
             for name, value in values.items()
             if value is not None
         ]
 
     def _by_field(self) -> dict[str, str | None]:
-        return {"text": self.text, "from": self.source, "shape": self.shape, "error": self.error}
+        attribute = self.attribute if self.attribute_value is None else f"{self.attribute}={self.attribute_value}"
+        since, until = (None if ms is None else write_moment(ms, UTC) for ms in (self.since_ms, self.until_ms))
+        kind = {"from": self.source, "shape": self.shape, "error": self.error}
+        return {"text": self.search, **kind, "attribute": attribute, "since": since, "until": until}
 
 
-def read_letter_filter(read: Callable[[str], str]) -> LetterFilter:
-    """Returns the filter whose fields `read` returns by name. Raises BadInput."""
+def read_letter_filter(read: Callable[[str], str], now_ms: int) -> LetterFilter:
+    """Returns the filter whose fields `read` returns by name. Raises BadInput for a field that sets no condition, since
+    a redrive would then move too much, and as `parse_filter`."""
     empty = read("without").split(",") if read("without") else []
     if any(name not in _MAY_BE_EMPTY or read(name) for name in empty):
         raise BadInput("without: it must be from, error or from,error, and the fields that it names must be empty.")
-    return LetterFilter(*("" if name in empty else read(name) or None for name in _LABELS))
+    shared = {name: read(name) for name in _SHARED}
+    wanted = LetterFilter(**asdict(parse_filter(shared, now_ms)))
+    for field, needed in list_unused(shared, wanted):
+        raise BadInput(f"{field}: it needs {needed}.")
+    source, shape, error = ("" if name in empty else read(name) or None for name in ("from", "shape", "error"))
+    return replace(wanted, source=source, shape=shape, error=error)
 
 
 def _write(values: dict[str, str | None]) -> dict[str, str]:

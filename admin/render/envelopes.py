@@ -12,6 +12,8 @@ class Envelope(msgspec.Struct, frozen=True, rename="pascal"):
     type: Literal["Notification"]
     topic_arn: str
     message: str
+    message_id: object = None
+    """The id that the publisher got."""
 
     @property
     def topic(self) -> str:

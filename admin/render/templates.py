@@ -75,7 +75,7 @@ class Templates:
         self._environment.globals["sparkline"] = sparkline
         self._environment.globals.update(format_period=format_period, format_found=format_found, name_kind=name_kind)
         self._environment.globals["describe_unused_tags"] = describe_unused_tags
-        for name in ("icons", "ui", "pool_parts", "topic_parts"):
+        for name in ("icons", "ui", "events", "pool_parts", "topic_parts"):
             self._environment.globals[name] = self._environment.get_template(f"{name}.html").make_module()
 
     def compile_all(self) -> None:

@@ -5,7 +5,7 @@ import asyncio
 import contextlib
 import gzip
 import zlib
-from collections.abc import Iterator
+from collections.abc import Iterator, Set
 from pathlib import Path
 
 import msgspec
@@ -18,8 +18,11 @@ from cqs.telemetry.journal.reader import decode_events
 
 EVENTS_MAX = 200
 WAITING_MAX = 4
+ROUNDS_MAX = 5
 BYTES_MAX = 512_000_000
 """The most bytes of text that one search reads, which takes a thread some seconds."""
+NEEDLES_A_PASS = 8
+"""Looking for this many more ids in a text counts as reading it once more."""
 
 
 class SearchResult(msgspec.Struct, frozen=True):
@@ -38,15 +41,15 @@ class JournalSearches:
         self._lock = asyncio.Lock()
         self._asked = 0
 
-    async def search(self, directory: Path, address: str, account: str) -> SearchResult:
-        """Searches the journal in a thread, once the earlier searches have ended. Raises ServiceUnavailable when
+    async def search(self, directory: Path, address: str, account: str, *, is_following: bool = False) -> SearchResult:
+        """Runs `search` or `follow` in a thread, once the earlier searches have ended. Raises ServiceUnavailable when
         WAITING_MAX searches are already waiting."""
         if self._asked > WAITING_MAX:
             raise ServiceUnavailable("Other searches of the journal are in progress. Try again in a moment.")
         self._asked += 1
         try:
             async with self._lock:
-                return await asyncio.to_thread(search, directory, address, account)
+                return await asyncio.to_thread(follow if is_following else search, directory, address, account)
         finally:
             self._asked -= 1
 
@@ -62,6 +65,23 @@ class _Budget:
 def search(directory: Path, address: str, account: str) -> SearchResult:
     """Finds the events that name this address or message ID. The journal covers all accounts, so it keeps only those of
     `account`. Blocks; call it in a thread. Unreadable files are skipped."""
+    return _search(directory, {address}, account)
+
+
+def follow(directory: Path, address: str, account: str) -> SearchResult:
+    """Searches as `search` does, and then again with the addresses of the copies and moves that it has found, up to
+    ROUNDS_MAX times in all."""
+    names = {address}
+    for _ in range(ROUNDS_MAX):
+        found = _search(directory, names, account)
+        further = {line.address if line.publish_id in names else line.to_address for line in found.lines} - {""}
+        if further <= names:
+            return found
+        names |= further
+    return msgspec.structs.replace(found, is_whole=False)
+
+
+def _search(directory: Path, names: Set[str], account: str) -> SearchResult:
     budget = _Budget()
     found: list[Line] = []
     try:
@@ -69,7 +89,7 @@ def search(directory: Path, address: str, account: str) -> SearchResult:
     except OSError:
         return SearchResult([], 0, False)
     for seen, file in enumerate(reversed(files), 1):
-        for line in _matching(file, address, account, budget):
+        for line in _matching(file, names, account, budget):
             found.append(line)
             if len(found) >= EVENTS_MAX:
                 return SearchResult(_in_order(found), seen, False)
@@ -78,18 +98,18 @@ def search(directory: Path, address: str, account: str) -> SearchResult:
     return SearchResult(_in_order(found), len(files), not budget.has_skipped)
 
 
-def _matching(file: JournalFile, address: str, account: str, budget: _Budget) -> Iterator[Line]:
-    needle = address.encode()
+def _matching(file: JournalFile, names: Set[str], account: str, budget: _Budget) -> Iterator[Line]:
+    needles = [name.encode() for name in names]
     try:
         with gzip.open(file.path) if file.is_finished else file.path.open("rb") as source:
             for raw in source:
-                budget.bytes_left -= len(raw)
+                budget.bytes_left -= len(raw) * (1 + len(needles) // NEEDLES_A_PASS)
                 if budget.bytes_left <= 0:
                     return
-                if needle in raw:
+                if any(map(raw.__contains__, needles)):
                     with contextlib.suppress(msgspec.DecodeError):
                         lines = decode_events(raw)
-                        yield from (one for one in lines if _get_owner(one) == account and address in _named(one))
+                        yield from (one for one in lines if _get_owner(one) == account and names & _named(one))
     except OSError, EOFError, zlib.error:
         budget.has_skipped = True
 
@@ -100,8 +120,8 @@ def _get_owner(line: Line) -> str:
     return line.topic.split(":")[4] if line.account in INTERNAL_ACCOUNTS and line.topic else line.account
 
 
-def _named(line: Line) -> tuple[str, ...]:
-    return line.address, line.message_id, line.to_address, line.publish_id
+def _named(line: Line) -> set[str]:
+    return {line.address, line.message_id, line.to_address, line.publish_id}
 
 
 def _in_order(lines: list[Line]) -> list[Line]:

@@ -9,27 +9,32 @@ and what other nodes did, is in the event journal, if that is on.
     receive   ──► (at, "received", queue, (a,), who) ──┴──► ring ──► history of a: sent, received, …
 
 Receivers are recorded separately: the last RECEIVERS_MAX of each queue, with when and how much they received. So are
-losses to retention, which the ring of a busy node would forget within seconds.
+losses to retention, which the ring of a busy node would forget within seconds. A ring of links leads from each
+publish to its copies, and from each moved message to its new address.
 """
 
 from collections import OrderedDict, deque
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 import msgspec
 
 from cqs.cache.interface import Received
 from cqs.events import EventName
+from cqs.model import ids
 from cqs.model.message import Message
 from cqs.model.queue import Queue, QueueName
 from cqs.model.receipt import Receipt
+from cqs.model.topic import Published, Topic
 from cqs.telemetry.event_listener import NullListener
 from cqs.util.clock import Clock
 
 CALLS_MAX = 50_000
 ADDRESSES_MAX = 200_000
 """The most addresses that all calls in the ring may hold together. One import or expiry has hundreds."""
+LINKS_MAX = 50_000
 HISTORY_EVENTS_MAX = 16
+TRACE_EVENTS_MAX = 200
 RECEIVERS_MAX = 32
 QUEUES_MAX = 2_000
 LOSS_KEPT_MS = 3_600_000
@@ -75,6 +80,10 @@ class _Call(msgspec.Struct, frozen=True, gc=False):
     until_ms: int = 0
     other: str = ""
 
+    @property
+    def event(self) -> Event:
+        return Event(self.at_ms, self.name, self.who, self.until_ms, self.other)
+
 
 class RecentEvents(NullListener):
     """Remembers this node's latest events in a ring buffer, as one of the engine's event listeners. It belongs to one
@@ -83,6 +92,8 @@ class RecentEvents(NullListener):
     def __init__(self, clock: Clock, calls_max: int = CALLS_MAX) -> None:
         self._clock = clock
         self._ring: deque[_Call] = deque()
+        self._links: deque[tuple[int | str, int | str]] = deque(maxlen=LINKS_MAX)
+        """Pairs of an id and its successor, oldest first, as addresses or as texts: converting would slow each call."""
         self._calls_max, self._address_count = calls_max, 0
         self._receivers: OrderedDict[int, dict[str, tuple[int, int]]] = OrderedDict()
         """By queue and receiver: the other fields of `Receiver`."""
@@ -128,14 +139,36 @@ class RecentEvents(NullListener):
         self._add(EventName.MOVED, source, tuple([old for old, _ in messages]), other=target.name)
         arrived = tuple([message.address for _, message in messages])
         self._add(EventName.MOVED, target, arrived, who=source.name)
+        self._links.extend([(old, message.address) for old, message in messages])
+
+    def published(self, topic: Topic, published: Sequence[Published]) -> None:
+        self._links.extend([(one.message_id, copy.message_id) for one in published for copy in one.copies])
+
+    def link(self, old_id: str, new_id: str) -> None:
+        """Records that a message was sent again under a new id."""
+        self._links.append((old_id, new_id))
+
+    def trace(self, names: Iterable[str]) -> tuple[set[int], list[tuple[int, Event]]]:
+        """Returns the addresses among these ids, with those of their copies and moves; and the last events of them all,
+        oldest first, each with its queue's uid."""
+        known: set[int | str] = set()
+
+        def add(name: int | str) -> None:
+            if (address := ids.parse(name) if isinstance(name, str) else name) is not None:
+                known.update((address, ids.text_of(address)))
+
+        for name in names:
+            add(name)
+        for old, new in self._links:
+            if old in known:
+                add(new)
+        trail = {one for one in known if isinstance(one, int)}
+        calls = [call for call in self._ring if not trail.isdisjoint(call.addresses)]
+        return trail, [(call.uid, call.event) for call in calls[-TRACE_EVENTS_MAX:]]
 
     def history(self, queue: Queue, address: int) -> list[Event]:
         """Returns the last steps of a message in this queue, oldest first, as far as the ring has them."""
-        found = [
-            Event(call.at_ms, call.name, call.who, call.until_ms, call.other)
-            for call in self._ring
-            if call.uid == queue.uid and address in call.addresses
-        ]
+        found = [call.event for call in self._ring if call.uid == queue.uid and address in call.addresses]
         return found[-HISTORY_EVENTS_MAX:]
 
     def holders(self, queue: Queue, addresses: Sequence[int]) -> dict[int, tuple[str, int]]:

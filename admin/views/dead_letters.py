@@ -32,6 +32,7 @@ SHOWN_MAX = 100
 GROUPS_MAX = 30
 TURN_BYTES = 100_000
 TASKS_SHOWN = 5
+SOURCES_SHOWN = 50
 QUEUES_MAX = 200
 
 
@@ -62,21 +63,21 @@ async def show_all(context: RequestContext) -> web.StreamResponse:
 
 
 async def show(context: RequestContext) -> web.StreamResponse:
-    """Shows the page of a dead-letter queue; for any other queue, where its dead letters go."""
+    """Shows the page of a dead-letter queue or an archive; for any other queue, where its dead letters go."""
     queue = context.queue("PeekMessages")
     engine = context.console.engine
-    sources = engine.registry.sources(queue, "", 50)
+    sources = move_tasks.list_origins(engine, queue)[:SOURCES_SHOWN]
     if not sources:
         target = engine.registry.dead_letter_queue(queue)
         rows = await build_rows(context, [target] if target is not None else [])
         return context.page("no_dead_letters.html", queue=queue, tab="dead", target=target, row=next(iter(rows), None))
+    wanted = read_letter_filter(context.query, context.now_ms)
     scanned, after = await context.console.result_cache.get(
-        ("letters", queue.storage_id, read_cursor(context)),
-        lambda: _scan(context, queue),
+        ("letters", queue.storage_id, read_cursor(context), context.query("since"), context.query("until")),
+        lambda: _scan(context, queue, wanted),
         is_fresh=not context.is_refresh,
         weigh=lambda scanned: sum(cost(one.found.message) for one in scanned[0]),
     )
-    wanted = read_letter_filter(context.query)
     chosen = await _matching(wanted, scanned)
     letters, pages = paged(chosen, context.number("page", 1, 1, SCANNED_MAX), SHOWN_MAX)
     return context.page(
@@ -86,7 +87,8 @@ async def show(context: RequestContext) -> web.StreamResponse:
         tab="dead",
         is_filtering=wanted.is_filtering,
         sources=sources,
-        groups=_groups(scanned),
+        is_archive=any(one.flow and one.flow.archive == queue.name for one in sources),
+        groups=_groups(scanned, wanted),
         has_jobs=any(one.kind.task for one in scanned),
         letters=letters,
         pages=pages,
@@ -118,8 +120,8 @@ def _snippets(context: RequestContext, queue: Queue) -> Snippets:
 async def list_dead_letters(context: RequestContext, queue: Queue) -> tuple[list[DeadLetter], bool]:
     """Returns the dead letters that match the URL, among those that the page scans; and whether it leaves some
     unscanned."""
-    scanned, after = await _scan(context, queue)
-    wanted = read_letter_filter(context.query)
+    wanted = read_letter_filter(context.query, context.now_ms)
+    scanned, after = await _scan(context, queue, wanted)
     return await _matching(wanted, scanned), after is not None or read_cursor(context) is not None
 
 
@@ -128,9 +130,10 @@ async def _matching(wanted: LetterFilter, scanned: list[DeadLetter]) -> list[Dea
     return [one async for one in letters if wanted.matches(one.found.message, one.kind)]
 
 
-async def _scan(context: RequestContext, queue: Queue) -> tuple[list[DeadLetter], int | None]:
-    """Reads and classifies the dead letters at the URL's cursor. Also returns the next cursor; None = the end."""
-    page = await browse(context.console.engine, queue, State.READY, SCANNED_MAX, read_cursor(context))
+async def _scan(context: RequestContext, queue: Queue, within: LetterFilter) -> tuple[list[DeadLetter], int | None]:
+    """Reads and classifies the dead letters at the URL's cursor, in the filter's range of times. Also returns the next
+    cursor; None = the end."""
+    page = await browse(context.console.engine, queue, State.READY, SCANNED_MAX, read_cursor(context), within)
     letters = [
         DeadLetter(one, classify(one.message), explain(one.message), arrived_ms(one.message))
         async for one in _take_turns(page.found, lambda one: one)
@@ -149,10 +152,10 @@ async def _take_turns[T](items: Iterable[T], get_found: Callable[[T], Peeked]) -
             await asyncio.sleep(0)
 
 
-def _groups(scanned: list[DeadLetter]) -> list[tuple[Group, dict[str, str]]]:
+def _groups(scanned: list[DeadLetter], wanted: LetterFilter) -> list[tuple[Group, dict[str, str]]]:
     """Returns each group with the fields of the filter that selects just that group."""
     groups = grouped(one.kind for one in scanned)[:GROUPS_MAX]
-    return [(one, LetterFilter.of_kind(one.kind).write()) for one in groups]
+    return [(one, wanted.select_kind(one.kind).write()) for one in groups]
 
 
 async def _tasks(context: RequestContext, queue: Queue) -> list[MoveTask]:

@@ -86,7 +86,7 @@ def describe_task(context: RequestContext, task: MoveTask) -> Move:
         status=_ENDS.get(task.status, task.status.value.lower()),
         is_running=task.status in ACTIVE,
         done=task.moved,
-        total=task.to_move,
+        total=task.total or 0,
         rate=task.rate_max,
         problem=task.failure,
         started_ms=task.started_ms,

@@ -6,6 +6,7 @@ import msgspec
 from aiohttp import web
 
 from cqs.cache.interface import Counts, Residency, ShardSummary
+from cqs.model import ids
 from cqs.model.queue import Queue, name_of_arn
 from cqs.model.sharding.shard import shard_of
 from cqs.node import statistics
@@ -27,6 +28,7 @@ from ..queries.queue_list import (
 )
 from ..queries.trends import Trend, find_trend
 from ..render.paging import paged
+from ..responses import redirect
 from ..snippets import snippets
 
 FOUND_MAX = 8
@@ -55,9 +57,11 @@ class Row(msgspec.Struct, frozen=True, kw_only=True):
 
 
 async def show(context: RequestContext) -> web.StreamResponse:
-    """Shows the list, filtered, sorted and paged as the URL says."""
+    """Shows the list, filtered, sorted and paged as the URL says. A search for a message's id leads on to that."""
     choice = read_options(context)
     found = find(context.console.engine, context.account, choice)
+    if not found and ids.read_time_ms(choice.text.lower()):
+        return redirect(context.links.to("/search", id=choice.text))
     page, pages = paged(found, context.number("page", 1, 1, PAGE_NUMBER_MAX), PER_PAGE)
     return context.page(
         "queues.html",

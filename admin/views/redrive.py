@@ -1,6 +1,5 @@
 """Confirmation before a redrive: how many dead letters it will move, where to, and which will stay."""
 
-import sys
 from collections.abc import Iterable
 
 from aiohttp import web
@@ -8,6 +7,7 @@ from aiohttp import web
 from cqs.model.limits import MOVE_RATE_MAX
 from cqs.model.queue import Queue
 from cqs.service import counts, matches
+from cqs.service.moves.tasks import list_origins
 
 from ..context import RequestContext
 from ..forms.letter_filter import read_letter_filter
@@ -26,7 +26,7 @@ PAUSED_NAMED_MAX = 3
 async def confirm(context: RequestContext) -> web.StreamResponse:
     """Counts the dead letters that match the URL, or all of them, and offers to move them. Raises BadInput,
     AccessDenied, CacheUnavailable, StoreUnavailable."""
-    engine, wanted = context.console.engine, read_letter_filter(context.query)
+    engine, wanted = context.console.engine, read_letter_filter(context.query, context.now_ms)
     which = "matching" if wanted.is_filtering or context.query("which") == "matching" else "all"
     queue, *_ = [context.queue(one) for one in NEEDED[which]]
     target = find_target(context, queue, context.query("target").strip())
@@ -42,7 +42,7 @@ async def confirm(context: RequestContext) -> web.StreamResponse:
         wanted=wanted,
         target=target,
         held=held,
-        matches=everything if which == "all" else await matches.count(engine, queue, wanted.matches),
+        matches=everything if which == "all" else await matches.count(engine, queue, wanted.matches, wanted),
         pauses=describe_pauses(context, queue, list_targets(context, queue, target, wanted.source)),
         rate_max=MOVE_RATE_MAX,
         back=context.links.queue(queue, "dead-letters", **wanted.write()),
@@ -66,9 +66,7 @@ def list_targets(context: RequestContext, queue: Queue, target: Queue | None, so
     """Returns the queues to which a redrive may send: its target, or else those whose dead letters it selects."""
     if target is not None:
         return [target]
-    return [
-        one for one in context.console.engine.registry.sources(queue, "", sys.maxsize) if source in (None, one.name)
-    ]
+    return [one for one in list_origins(context.console.engine, queue) if source in (None, one.name)]
 
 
 def describe_pauses(context: RequestContext, queue: Queue | None, targets: Iterable[Queue | None]) -> list[str]:

@@ -157,6 +157,7 @@ EXTENSIONS: tuple[Operation, ...] = (
     define(extensions.peek_messages),
     define(extensions.get_message),
     define(extensions.resend_message),
+    define(move_tasks.redrive_messages),
     define(extensions.change_messages),
     define(imports.import_messages),
     define(imports.continue_import),

@@ -284,6 +284,7 @@ class Actions(BatchCaller):
     peek_messages = _derive(extensions.PeekMessagesRequest, extensions.PeekMessagesResult)
     get_message = _derive(extensions.GetMessageRequest, extensions.GetMessageResult)
     resend_message = _derive(extensions.ResendMessageRequest, extensions.ResendMessageResult)
+    redrive_messages = _derive(extensions.RedriveMessagesRequest, extensions.RedriveMessagesResult)
     change_messages = _derive(extensions.ChangeMessagesRequest, extensions.ChangeMessagesResult)
     import_messages = _derive(extensions.ImportMessagesRequest, extensions.ImportMessagesResult)
     export_messages = _derive(transfer.ExportMessagesRequest, transfer.ExportMessagesResult)

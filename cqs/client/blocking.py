@@ -131,6 +131,7 @@ class Client:
     peek_messages = _block(Actions.peek_messages)
     get_message = _block(Actions.get_message)
     resend_message = _block(Actions.resend_message)
+    redrive_messages = _block(Actions.redrive_messages)
     change_messages = _block(Actions.change_messages)
     import_messages = _block(Actions.import_messages)
     export_messages = _block(Actions.export_messages)

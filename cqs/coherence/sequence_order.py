@@ -10,27 +10,35 @@ from bisect import bisect_left
 from collections.abc import AsyncIterator
 from math import inf
 from operator import attrgetter
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 from cqs.model import ids
 from cqs.store.dedup import SEQUENCE_MS_SHIFT
-from cqs.store.interface import Stored
 
 WAITING_MAX = 20_000
 """The most messages that wait to be sorted; any more are left to another scan. A message waits for as long as the clock
 that gave its sequence number was ahead."""
 
 
-class Batch(NamedTuple):
+class Sequenced(Protocol):
+    """Stands for a message of a FIFO queue."""
+
+    @property
+    def sequence(self) -> int: ...
+    @property
+    def address(self) -> int: ...
+
+
+class Batch[T](NamedTuple):
     """Holds messages, and the address at which a scan must begin to find all that follow them."""
 
-    messages: list[Stored]
+    messages: list[T]
     next: int
 
 
-async def sort_by_sequence(batches: AsyncIterator[Batch]) -> AsyncIterator[Batch]:
+async def sort_by_sequence[T: Sequenced](batches: AsyncIterator[Batch[T]]) -> AsyncIterator[Batch[T]]:
     """Sorts batches that come in address order and end with one whose `next` is ids.END. It may stop before that."""
-    waiting: list[Stored] = []
+    waiting: list[T] = []
     dropped_sequence, dropped_address = inf, ids.END
     async for batch in batches:
         waiting = sorted(waiting + batch.messages, key=attrgetter("sequence", "address"))

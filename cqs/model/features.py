@@ -113,6 +113,12 @@ FLOW_CONTROLS = Feature(
     ("Queue.flow", "Flow.rate", "Flow.concurrency", "Flow.backoff", "Flow.messages_max", "Flow.archive",
      "Backoff.min_ms", "Backoff.max_ms"),
 )  # fmt: skip
+MOVE_SCOPES = Feature(
+    "move scopes", "Redrives of selected messages need", 1, False,
+    ("MoveTask.scope", "MoveScope.filter", "MoveScope.end_id", "MoveScope.count", "Filter.text", "Filter.message_id",
+     "Filter.any_id", "Filter.group", "Filter.tenant", "Filter.attribute", "Filter.attribute_value", "Filter.source",
+     "Filter.since_ms", "Filter.until_ms"),
+)  # fmt: skip
 
 FEATURES = tuple(one for one in list(globals().values()) if isinstance(one, Feature))
 NAMES = tuple(one.name for one in FEATURES)

@@ -1,6 +1,6 @@
 """Reads messages without receiving them: nothing is hidden, counted, reordered or leased.
 
-    cache.peek (ids, states) ──► filters on ids and groups ──► bodies (cache, else store) ──► filters on contents
+    cache.peek (ids, states) ──► filters on times and groups ──► bodies (cache, else store) ──► filters on contents
 
 A page ends after `count_max` matches, `scan_max` messages scanned, or PAGE_BYTES_MAX of their bodies, matching or not,
 whichever comes first, and says where the next page continues. Messages that come or go meanwhile may be seen or missed;
@@ -13,13 +13,13 @@ from collections.abc import Collection, Sequence
 
 import msgspec
 
-from cqs.cache.interface import Entry, State
+from cqs.cache.interface import Entry, Page, State
 from cqs.coherence.paths.shard_router import split_by_shard
 from cqs.errors import InvalidParameterValue, ResourceNotFound
 from cqs.model import ids, limits
-from cqs.model.jobs.job_id import read_job_id
 from cqs.model.message import Message
-from cqs.model.pool import Selection, tenant_of
+from cqs.model.message_filter import EVERYTHING, Filter, list_ids
+from cqs.model.pool import Selection
 from cqs.model.queue import Queue
 from cqs.model.sharding.shard import shard_of
 from cqs.service.counts import filter_nonempty
@@ -27,7 +27,6 @@ from cqs.service.engine import Engine
 from cqs.service.pools import zones
 from cqs.service.shards import pages as shard_pages
 from cqs.store.interface import READ_AT_ONCE
-from cqs.util.search import compose, contains
 
 COUNT_DEFAULT, COUNT_MAX = 10, 100
 SCAN_DEFAULT, SCAN_MAX = 1_000, 10_000
@@ -37,46 +36,6 @@ TURN_BYTES = 500_000
 BROWSES_MAX = 40
 SEARCH_PAGE = 1_000
 COLLECTED_MAX, PAGES_MAX = 1_000, 20
-
-
-class Filter(msgspec.Struct, frozen=True, kw_only=True):
-    """Selects the messages that a peek returns. Every field that is not None must match. `text` is a part of the body,
-    as `contains` finds it. An empty `group` or `tenant` selects the messages without one."""
-
-    text: str | None = None
-    message_id: str | None = None
-    """The id of a message or of a job."""
-    any_id: frozenset[str] | None = None
-    group: str | None = None
-    tenant: str | None = None
-    attribute: str | None = None
-    attribute_value: str | None = None
-
-    def admits(self, entry: Entry) -> bool:
-        """Returns whether the entry's group and tenant match, which can be told without reading the message."""
-        return self.group in (None, entry.group or "") and self.tenant in (None, tenant_of(entry.group))
-
-    def matches(self, message: Message) -> bool:
-        if self.message_id is not None and self.message_id not in _list_ids(message):
-            return False
-        if self.any_id is not None and self.any_id.isdisjoint(_list_ids(message)):
-            return False
-        if self.text is not None and not contains(message.body, self.text):
-            return False
-        return self.attribute is None or any(
-            one.name == self.attribute and self._is_value(one.value) for one in message.attributes
-        )
-
-    def _is_value(self, value: bytes) -> bool:
-        wanted = self.attribute_value
-        return wanted is None or compose(value.decode(errors="surrogateescape")) == compose(wanted)
-
-    @property
-    def is_empty(self) -> bool:
-        return self == _EVERYTHING
-
-
-_EVERYTHING = Filter()
 
 
 class Peeked(msgspec.Struct, frozen=True):
@@ -125,7 +84,7 @@ async def peek(
     after: int | None = None,
     count_max: int = COUNT_DEFAULT,
     scan_max: int = SCAN_DEFAULT,
-    wanted: Filter = _EVERYTHING,
+    wanted: Filter = EVERYTHING,
     is_browsing: bool = False,
     bytes_max: int | None = None,
 ) -> PeekPage:
@@ -144,15 +103,13 @@ async def peek(
         page = await zones.read_page(engine, shard, selection, state, after, count_max if is_whole else limit)
         page, shards = shard_pages.Listing.of_shard(shard, page)
     else:
-        await _fill(engine, queue)
-        look = shard_pages.browse if is_browsing else shard_pages.peek
-        page, shards = await look(engine, queue, state, after, limit)
+        page, shards = await list_entries(engine, queue, state, after, limit, wanted, is_browsing=is_browsing)
     placed = list(zip(page.entries, shards, strict=True))
     found: list[Peeked] = []
     scanned = size = 0
     for start in range(0, len(page.entries), READ_AT_ONCE):
         batch = placed[start : start + READ_AT_ONCE]
-        loaded = await _load(engine, queue, [(entry, number) for entry, number in batch if wanted.admits(entry)])
+        loaded = await load(engine, queue, [(one, at) for one, at in batch if wanted.admits(one.address, one.group)])
         for entry, _ in batch:
             scanned += 1
             peeked = loaded.get(entry.address)
@@ -168,6 +125,27 @@ async def peek(
                 is_end = scanned == len(page.entries)
                 return PeekPage(found, scanned, page.after if is_end else page.after_entry(scanned - 1))
     return PeekPage(found, scanned, page.after)
+
+
+async def list_entries(
+    engine: Engine,
+    queue: Queue,
+    state: State,
+    after: int | None,
+    limit: int,
+    within: Filter = EVERYTHING,
+    *,
+    is_browsing: bool = False,
+) -> shard_pages.Listing:
+    """Returns a page of entries. If `within` has a range of times, only that range is listed, and always by address."""
+    await _fill(engine, queue)
+    if not within.is_timed:
+        return await (shard_pages.browse if is_browsing else shard_pages.peek)(engine, queue, state, after, limit)
+    after = min(max(after or 0, within.start - 1), ids.END - 2)
+    page, shards = await shard_pages.peek(engine, queue, state, after or None, limit)
+    entries = [one for one in page.entries if one.address < within.end]
+    is_last = page.after is None or page.after >= within.end
+    return shard_pages.Listing(Page(entries, None if is_last else page.after), shards[: len(entries)])
 
 
 async def collect(engine: Engine, queue: Queue, states: Sequence[State]) -> tuple[list[Peeked], bool]:
@@ -199,17 +177,19 @@ async def oldest(engine: Engine, queue: Queue, state: State, count: int) -> tupl
     return page.found, page.after is not None
 
 
-async def browse(engine: Engine, queue: Queue, state: State, count: int, after: int | None = None) -> PeekPage:
-    """Reads the next `count` messages in that state, or those of BROWSES_MAX pages of the cache. Their bodies are in
-    memory all at once, so it ends early at PAGE_BYTES_MAX. Raises CacheUnavailable, StoreUnavailable."""
-    await _fill(engine, queue)
+async def browse(
+    engine: Engine, queue: Queue, state: State, count: int, after: int | None = None, within: Filter = EVERYTHING
+) -> PeekPage:
+    """Reads the next `count` messages in that state and in the times of `within`, or those of BROWSES_MAX pages of the
+    cache. Their bodies are in memory all at once, so it ends early at PAGE_BYTES_MAX. Raises CacheUnavailable,
+    StoreUnavailable."""
     found: list[Peeked] = []
     size = 0
     for _ in range(BROWSES_MAX):
-        page, shards = await shard_pages.browse(engine, queue, state, after, count - len(found))
+        page, shards = await list_entries(engine, queue, state, after, count - len(found), within, is_browsing=True)
         placed = list(zip(page.entries, shards, strict=True))
         for start in range(0, len(placed), READ_AT_ONCE):
-            loaded = (await _load(engine, queue, placed[start : start + READ_AT_ONCE])).values()
+            loaded = (await load(engine, queue, placed[start : start + READ_AT_ONCE])).values()
             found += loaded
             size += sum(one.message.weight for one in loaded)
             if size >= PAGE_BYTES_MAX:
@@ -229,7 +209,7 @@ async def find(engine: Engine, queue: Queue, message_id: str, *, is_acting: bool
     for shard in queue.list_readable():
         await (filler.fill if is_acting else filler.fill_for_peek)(shard)
         entry = None if address is None else await look_up(engine, shard, address)
-        if entry is not None and (loaded := await _load(engine, queue, [(entry, shard.shard)])):
+        if entry is not None and (loaded := await load(engine, queue, [(entry, shard.shard)])):
             return loaded[entry.address]
     found, is_sure = await search(engine, queue, [message_id])
     if found:
@@ -268,7 +248,7 @@ async def search(
             page = await peek(engine, queue, state, after=after, count_max=count, scan_max=left, wanted=among)
             for one in page.found:
                 if zone in (None, one.message.group):
-                    found.update(dict.fromkeys(missing & _list_ids(one.message), one))
+                    found.update(dict.fromkeys(missing & list_ids(one.message), one))
                     missing.difference_update(found)
             if (after := page.after) is None or (end is not None and after >= end):
                 return left - page.scanned
@@ -289,16 +269,12 @@ async def search(
     return found, all(are_whole)
 
 
-def _list_ids(message: Message) -> set[str]:
-    return {message.message_id, ids.text_of(message.address), read_job_id(message)}
-
-
 async def _fill(engine: Engine, queue: Queue) -> None:
     for shard in queue.list_readable():
         await engine.coherence.filler.fill_for_peek(shard)
 
 
-async def _load(engine: Engine, queue: Queue, placed: Sequence[tuple[Entry, int]]) -> dict[int, Peeked]:
+async def load(engine: Engine, queue: Queue, placed: Sequence[tuple[Entry, int]]) -> dict[int, Peeked]:
     """Returns the messages of these entries, each given with its shard: by address, in order, and without those that
     are gone."""
     known = {entry.address: entry.message for entry, _ in placed if entry.message is not None}

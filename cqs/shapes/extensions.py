@@ -24,20 +24,43 @@ class PopMessagesRequest(Shape, frozen=True, kw_only=True, gc=False):
     wait_time_seconds: Int32 | None = None
 
 
-class PeekMessagesRequest(Shape, frozen=True, kw_only=True, gc=False):
-    """Asks for a page of messages without receiving them. A message must match all filters."""
+class MessageSelection(Shape, frozen=True, kw_only=True, gc=False):
+    """Holds the filters of PeekMessages and RedriveMessages. A message must match all."""
 
-    queue_url: str
-    state: str = "ready"
-    max_results: Int32 | None = None
-    next_token: str | None = None
-    scan_limit: Int32 | None = None
     contains_text: str | None = None
     message_id: str | None = None
     message_group_id: str | None = None
     tenant: str | None = None
     attribute_name: str | None = None
     attribute_value: str | None = None
+    source_queue_name: str | None = None
+    since: _Time | None = None
+    until: _Time | None = None
+
+
+class PeekMessagesRequest(MessageSelection, frozen=True, kw_only=True, gc=False):
+    """Asks for a page of the matching messages without receiving them."""
+
+    queue_url: str
+    state: str = "ready"
+    max_results: Int32 | None = None
+    next_token: str | None = None
+    scan_limit: Int32 | None = None
+
+
+class RedriveMessagesRequest(MessageSelection, frozen=True, kw_only=True, gc=False):
+    """Asks for what StartMessageMoveTask does, with only the matching messages."""
+
+    source_arn: str
+    destination_arn: str | None = None
+    max_number_of_messages_per_second: Int32 | None = None
+
+
+class RedriveMessagesResult(Output, frozen=True, kw_only=True, gc=False):
+    """Holds the handle of the move task, and the number of matches unless there were too many messages to count."""
+
+    task_handle: str
+    approximate_number_of_messages_to_move: int | None = None
 
 
 class PeekedMessage(Output, frozen=True, kw_only=True, gc=False):
@@ -59,11 +82,14 @@ class PeekedMessage(Output, frozen=True, kw_only=True, gc=False):
 
 class PeekMessagesResult(Output, frozen=True, kw_only=True, gc=False):
     """Holds a page of matching messages. `scanned` messages were examined. With a NextToken there may be more, even if
-    no message has matched yet."""
+    no message has matched yet. The last three members repeat the request's, which an older server ignores."""
 
     messages: list[PeekedMessage]
     scanned: int
     next_token: str = ""
+    source_queue_name: str | None = None
+    since: int | None = None
+    until: int | None = None
 
 
 class GetMessageRequest(Shape, frozen=True, kw_only=True, gc=False):

@@ -23,6 +23,7 @@ from cqs.errors import CqsError, StoreUnavailable
 from cqs.model import ids
 from cqs.model.identity import Identities
 from cqs.model.message import Message
+from cqs.model.message_filter import Filter
 from cqs.model.queue import Queue, QueueName
 from cqs.model.topic import Topic, TopicName
 from cqs.store.damage import Damage
@@ -219,6 +220,15 @@ class MoveStatus(StrEnum):
     FAILED = "FAILED"
 
 
+class MoveScope(msgspec.Struct, frozen=True):
+    """Limits a move task to the messages that match a filter, and whose addresses are below `end_id`."""
+
+    filter: Filter
+    end_id: str
+    count: int | None
+    """How many matched when the task began; None if there were too many messages to count."""
+
+
 class MoveTask(msgspec.Struct, frozen=True, kw_only=True):
     """Holds the request and the progress of a StartMessageMoveTask. If `target_arn` is "", each message returns to its
     own source."""
@@ -236,8 +246,15 @@ class MoveTask(msgspec.Struct, frozen=True, kw_only=True):
     status: MoveStatus = MoveStatus.RUNNING
     moved: int = 0
     to_move: int = 0
+    """0 if the task has a scope, so a version that does not know scopes ends the task without moving anything."""
+    scope: MoveScope | None = None
     failure: str = ""
     started_ms: int
+
+    @property
+    def total(self) -> int | None:
+        """How many messages the task expects to move, if that is known."""
+        return self.to_move if self.scope is None else self.scope.count
 
 
 class Catalog(Protocol):

@@ -1,112 +1,164 @@
-"""One box takes every form of search, any dead letter can be reached, and what stops early says so."""
+"""The console finds a message by any id that a client was given, and replays a part of an archive."""
 
-import os
 import re
-from html import unescape
-from urllib.parse import quote
+from datetime import UTC
+from urllib.parse import urlencode
 
 import pytest
 
 from cqs.admin.console import About
-from cqs.admin.queries import reports
-from cqs.admin.views import dead_letters
-from cqs.model.message import Attribute
-from cqs.model.queue import Redrive
+from cqs.admin.state.journal_search import follow
+from cqs.events import VERSION, EventName, Line
+from cqs.model import ids
+from cqs.model.identity import Mode, Role
+from cqs.model.topic import Notification
 from cqs.service import peek
-from cqs.service.message_rules import MessageInput
-from cqs.service.send import send_batch
-from cqs.telemetry.changes import log
-from tests.console.dead_letter_helpers import DEAD, bodies, job_ended, post_redrive
-from tests.console.desk import Desk, make_desk
-from tests.console.message_helpers import ids, there
+from cqs.service.topics.publish import Origin, publish
+from cqs.telemetry.journal.files import build_name
+from cqs.telemetry.journal.lines import encode_line
+from cqs.util.moment import write_moment
+from tests.console.dead_letter_helpers import job_ended
+from tests.console.desk import make_desk
+from tests.console.forms import read_form
+from tests.console.message_helpers import ids as listed_ids
+from tests.console.topic_helpers import OTHER, RAW, make_topic, write_policy
+from tests.support.archives import MINUTE_MS, archive_all, list_bodies, make_archived, put_away
+from tests.support.engine import ACCOUNT
+from tests.unit.service.moves.dead_letters import carry_out
 
 pytestmark = pytest.mark.slow
-ORDER = '{"items": [{"sku": "A-7"}]}'
+ARCHIVE = f"/q/{ACCOUNT}/archive"
 
 
-@pytest.fixture
-async def letters(desk: Desk) -> dict[str, str]:
-    """The ids of 93 dead letters by their bodies. Each was received twice."""
-    dead = await desk.bench.create("dead")
-    orders = await desk.bench.create("orders", redrive=Redrive(dead.arn, 2))
-    await desk.bench.send(orders, *(f"m{number}" for number in range(90)), "/?source=web", ORDER)
-    await send_batch(desk.bench.engine, orders, [MessageInput("tagged", (Attribute("source", "String", b"web"),))], "s")
-    for _ in range(40):
-        await desk.bench.receive(orders, visibility_ms=0)
-    return {one.message.body: one.message.message_id for one in await there(desk, dead)}
+def list_places(page):
+    return re.findall(r'/messages/[0-9a-f-]+">([^<]+ in [^<]+)</a>', page.text)
+
+
+def forget_events(desk):
+    desk.console.recent_events.__init__(desk.bench.clock)
+
+
+@pytest.mark.parametrize("is_remembered", [True, False])
+async def test_the_search_field_leads_to_an_archived_message(desk, is_remembered):
+    (sent,) = await put_away(desk.bench, *await make_archived(desk.bench), "order 7")
+    if not is_remembered:
+        forget_events(desk)
+
+    page = await desk.get(f"/queues?q={sent.upper()}")
+
+    assert list_places(page) == ["Ready in archive"]
+    assert ("Moved in billing" in page.words) is is_remembered
+    assert "order 7" in (await desk.get(re.search(r'href="/ADMIN([^"]+)">Ready', page.text)[1])).words
+
+
+@pytest.mark.parametrize("which", ["all", "matching"])
+async def test_the_first_id_leads_through_a_redrive_and_then_to_the_time_line(desk, which):
+    billing, archive = await make_archived(desk.bench)
+    (sent,) = await put_away(desk.bench, billing, archive, "order 7")
+    await desk.post(f"{ARCHIVE}/redrive", which=which, text="order")
+    await (carry_out(desk.bench) if which == "all" else job_ended(desk))
+
+    assert list_places(await desk.get(f"/search?id={sent}")) == ["Ready in billing"]
+
+    (again,) = await desk.bench.stored(billing)
+    await desk.bench.store.delete(billing, [again.address])
+    await desk.bench.engine.coherence.transfer.updates.remove(billing, [again.address])
+    gone = await desk.get(f"/search?id={sent}")
+    assert "No message with this id was found. Recent events Sent in billing" in gone.words
+    assert "The event journal is off." in gone.words
+
+
+@pytest.mark.parametrize(("is_remembered", "raw"), [(True, ["Ready in raw"]), (False, [])])
+async def test_the_id_of_a_publish_leads_to_its_copies(desk, is_remembered, raw):
+    billing, archive = await make_archived(desk.bench)
+    await desk.bench.create("raw")
+    topic = await make_topic(desk.bench.engine, "events", {"billing": {}, "raw": RAW})
+    (published,) = await publish(desk.bench.engine, topic, [Notification(message="x")], Origin(Mode.OPEN, "http://x"))
+    await archive_all(desk.bench, billing, archive)
+    if not is_remembered:
+        forget_events(desk)
+
+    assert sorted(list_places(await desk.get(f"/search?id={published.message_id}"))) == ["Ready in archive", *raw]
+
+
+async def test_a_job_is_found_by_its_own_id_and_an_unfinished_search_says_so(desk, monkeypatch):
+    jobs = await desk.bench.create("jobs", {"cqs:pool": "true"})
+    await desk.bench.send(jobs, "other", '{"task": "t", "cqs.id": "Nightly<1>"}')
+    assert "/search?id=Nightly%3C1%3E" in (await desk.get("/find?q=Nightly<1>", HX_Request="true")).text
+
+    assert list_places(await desk.get("/search?id=Nightly<1>")) == ["Ready in jobs"]
+
+    monkeypatch.setattr(peek, "SCAN_MAX", 1)
+    page = await desk.get("/search?id=Nightly<1>")
+    assert "The search stopped early in 1 queue. Search further in jobs" in page.words
+    assert "Nightly<1>" not in page.text
+    assert len(listed_ids(await desk.get(f"/q/{ACCOUNT}/jobs/messages?id=Nightly<1>"))) == 1
+
+
+@pytest.mark.parametrize("account", [ACCOUNT, OTHER])
+async def test_a_user_finds_nothing_in_a_queue_that_is_denied_or_of_another_account(desk, account):
+    policy = write_policy("Deny", "sqs:*") if account == ACCOUNT else ""
+    queue = await desk.bench.create("secret", policy=policy)
+    await desk.bench.send(queue, "x")
+    (message,) = await desk.bench.stored(queue)
+    await desk.add_user("eve", Role.READ_ONLY, account)
+    await desk.log_in("eve")
+
+    page = await desk.get(f"/search?id={message.message_id}&account={ACCOUNT}")
+
+    assert ("No message with this id" in page.words, "secret" in page.text) == (True, False)
+
+
+async def test_the_journal_leads_from_a_publish_through_moves_that_the_node_has_not_seen(tmp_path):
+    desk = await make_desk(about=About(journal=tmp_path))
+    billing = await desk.bench.create("billing")
+    first, copy, dead, other = map(ids.text_of, desk.bench.engine.addresses.take(4))
+    await desk.bench.send(billing, "x")
+    (now,) = await desk.bench.stored(billing)
+    events = [
+        (EventName.PUBLISHED, "billing", copy, {"publish_id": first, "topic": "news", "outcome": "delivered"}),
+        (EventName.MOVED, "billing", copy, {"to_queue": "dead", "to_address": dead}),
+        (EventName.MOVED, "dead", dead, {"to_queue": "billing", "to_address": now.message_id}),
+        (EventName.SENT, "billing", other, {}),
+    ]
+    head = {"v": VERSION, "node": "n1", "incarnation": "a", "at_ms": 1, "account": ACCOUNT}
+    lines = [Line(**head, number=n, event=e, queue=q, address=a, **more) for n, (e, q, a, more) in enumerate(events)]
+    (tmp_path / build_name("n1", "0123456789abc", 1, 1)).write_bytes(b"".join(encode_line(x) + b"\n" for x in lines))
+
+    page = await desk.get(f"/search?id={first}")
+
+    await desk.client.close()
+    assert follow(tmp_path, first, ACCOUNT).lines == lines[:3]
+    assert list_places(page) == ["Ready in billing"]
+    assert "dead on n1, to billing" in page.words
+    assert "The whole journal was searched: 1 file." in page.words
+
+
+async def test_a_range_of_an_archive_is_listed_counted_and_replayed(desk):
+    billing, archive = await make_archived(desk.bench, "billing.fifo")
+    for bodies in (["a0"], ["a1", "b1", "a2"], ["a3"]):
+        await put_away(desk.bench, billing, archive, *bodies)
+    until = write_moment(desk.bench.clock.now_ms() - MINUTE_MS, UTC)
+    query = urlencode({"since": "150s", "until": until, "from": "billing.fifo"})
+
+    assert len(listed_ids(await desk.get(f"{ARCHIVE}.fifo/messages?{query}"))) == 3
+    page = await desk.get(f"{ARCHIVE}.fifo/dead-letters?{query}")
+    assert (len(listed_ids(page)), "Archive of billing.fifo" in page.words, "(UTC)" in page.words) == (3, True, True)
+    desk.bench.clock.advance_ms(MINUTE_MS)
+    asked = await desk.post(f"{ARCHIVE}.fifo/redrive", read_form(page, "data-select"), preview="matching")
+    assert "3 messages will be moved" in asked.words
+    await desk.post(f"{ARCHIVE}.fifo/redrive", read_form(asked, 'id="redrive"'))
+
+    await job_ended(desk)
+    assert await list_bodies(desk.bench, billing) == ["a1", "b1", "a2"]
 
 
 @pytest.mark.parametrize(
-    ("search", "expected"),
-    [("source=web", ["/?source=web", "tagged"]), ("items[0].sku = A-7", [ORDER]), ("TAGG", ["tagged"]), ("=x", [])],
+    ("fields", "told"), [({"since": "noon"}, "since: it needs a time"), ({"since": "1m", "until": "2m"}, "is after")]
 )
-async def test_both_lists_and_a_redrive_agree_on_a_search(desk: Desk, letters, search, expected):
-    for path in ("messages", "dead-letters"):
-        assert set(ids(await desk.get(f"{DEAD}/{path}?text={quote(search)}"))) == {letters[one] for one in expected}
+async def test_times_that_select_nothing_sensible_move_nothing(desk, fields, told):
+    billing, archive = await make_archived(desk.bench)
+    await put_away(desk.bench, billing, archive, "a")
 
-    await post_redrive(desk, "matching", text=search)
-    await job_ended(desk)
-    assert await bodies(desk, "orders") == expected
-
-
-async def test_a_dead_letter_has_one_receive_count(desk: Desk, letters):
-    one = letters["tagged"]
-
-    assert "Received 2 times before it left orders." in (await desk.get(f"{DEAD}/dead-letters?text={one}")).words
-    assert "tagged now 2 " in (await desk.get(f"{DEAD}/messages?text={one}")).words
-    assert "Receives 2 First received" in (await desk.get(f"{DEAD}/messages/{one}")).words
-    assert ",2," in (await desk.get(f"{DEAD}/messages.csv?text={one}")).text
-
-
-@pytest.mark.parametrize(("module", "limit"), [(dead_letters, "SCANNED_MAX"), (peek, "PAGE_BYTES_MAX")])
-async def test_next_leads_through_every_dead_letter(desk: Desk, letters, monkeypatch, module, limit):
-    monkeypatch.setattr(module, limit, 25)
-    monkeypatch.setattr(dead_letters, "SHOWN_MAX", 10)
-    seen, paths = [], [f"{DEAD}/dead-letters"]
-    while paths and len(seen) <= len(letters):
-        page = await desk.get(unescape(paths[0]))
-        seen += ids(page)
-        paths = re.findall(r'rel="next" href="/ADMIN([^"]+)"', page.text)
-
-    assert sorted(seen) == sorted(letters.values())
-    missed = (await desk.get(f"{DEAD}/dead-letters?text=absent")).words
-    assert "The search stopped early." in missed and "No matching" not in missed
-
-
-async def test_a_listed_dead_letter_is_reached_where_a_search_for_its_id_gives_up(desk: Desk, letters, monkeypatch):
-    body, last = list(letters.items())[-1]
-    page = await desk.get(f"{DEAD}/dead-letters?text={last}")
-    (chosen,) = re.findall(r'name="chosen" value="([^"]+)"', page.text)
-    monkeypatch.setattr(peek, "SCAN_MAX", 5)
-
-    missed = (await desk.get(f"{DEAD}/messages/{last}")).words
-    assert "The search stopped early" in missed and "It was deleted" not in missed
-    assert f"messages/{last}" not in page.text + (await desk.get(f"{DEAD}/messages/{chosen}/edit")).text
-    await post_redrive(desk, "chosen", chosen=chosen)
-    await job_ended(desk)
-    monkeypatch.undo()
-    assert await bodies(desk, "orders") == [body]
-
-
-async def test_a_search_of_the_change_log_says_that_it_stopped(desk: Desk, monkeypatch):
-    for name in ("first", "second"):
-        await desk.bench.create(name)
-        await desk.post("/queues/purge", chosen=name, typed=name)
-    monkeypatch.setattr(log, "SCAN_MAX", 1)
-
-    told = (await desk.get("/changes?q=first")).words
-
-    assert "The search stopped early" in told and "Nothing found" not in told
-
-
-async def test_a_cut_list_of_reports_has_the_newest_and_says_so(tmp_path, monkeypatch):
-    monkeypatch.setattr(reports, "FILES_MAX", 2)
-    for day in range(1, 7):
-        (tmp_path / f"day{day}.md").touch()
-        os.utime(tmp_path / f"day{day}.md", (day, day))
-    desk = await make_desk(about=About(reports=tmp_path))
-
-    told = (await desk.get("/reports")).words
-    await desk.client.close()
-
-    assert "day6.md" in told and "These lists stopped early" in told
+    assert told in (await desk.post(f"{ARCHIVE}/redrive", fields, which="matching")).words
+    assert desk.console.jobs.in_account(ACCOUNT) == []

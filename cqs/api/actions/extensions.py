@@ -15,11 +15,12 @@ from cqs.model import digests, ids, limits
 from cqs.model.identity import Mode, Role
 from cqs.model.jobs import worker_report
 from cqs.model.message import format_sequence
+from cqs.model.message_filter import Filter
 from cqs.model.queue import Queue
 from cqs.model.topic import INTERNAL_ACCOUNTS
 from cqs.node import drain, statistics
 from cqs.service import by_id, peek
-from cqs.service.peek import Filter, Peeked
+from cqs.service.peek import Peeked
 from cqs.service.queues import read_page_token, write_page_token
 from cqs.shapes.extensions import (
     ChangeMessagesRequest,
@@ -34,6 +35,7 @@ from cqs.shapes.extensions import (
     HealthCheckResult,
     ListQueuesExtendedRequest,
     ListQueuesExtendedResult,
+    MessageSelection,
     PeekedMessage,
     PeekMessagesRequest,
     PeekMessagesResult,
@@ -54,16 +56,7 @@ async def peek_messages(context: Context, request: PeekMessagesRequest) -> PeekM
     """Returns a page of the messages that match the filters, without receiving them. Raises what
     `cqs.service.peek.peek` raises."""
     queue = await context.queue(request.queue_url)
-    if request.attribute_value is not None and not request.attribute_name:
-        raise MissingParameter.named("AttributeName")
-    wanted = Filter(
-        text=request.contains_text or None,
-        message_id=request.message_id or None,
-        group=request.message_group_id or None,
-        tenant=request.tenant,
-        attribute=request.attribute_name or None,
-        attribute_value=request.attribute_value,
-    )
+    wanted = parse_filter(request)
     is_by_zone = peek.is_by_zone(queue, wanted)
     page = await peek.peek(
         context.engine,
@@ -78,7 +71,29 @@ async def peek_messages(context: Context, request: PeekMessagesRequest) -> PeekM
         messages=[show_message(one) for one in page.found],
         scanned=page.scanned,
         next_token="" if page.after is None else f"{page.after:x}" if is_by_zone else ids.text_of(page.after),
+        source_queue_name=wanted.source,
+        since=wanted.since_ms,
+        until=wanted.until_ms,
     )
+
+
+def parse_filter(request: MessageSelection) -> Filter:
+    """Returns the filter that a request's members make. Raises MissingParameter, InvalidParameterValue."""
+    if request.attribute_value is not None and not request.attribute_name:
+        raise MissingParameter.named("AttributeName")
+    wanted = Filter(
+        text=request.contains_text or None,
+        message_id=request.message_id or None,
+        group=request.message_group_id or None,
+        tenant=request.tenant,
+        attribute=request.attribute_name or None,
+        attribute_value=request.attribute_value,
+        source=request.source_queue_name,
+        since_ms=request.since,
+        until_ms=request.until,
+    )
+    wanted.check_times()
+    return wanted
 
 
 async def get_message(context: Context, request: GetMessageRequest) -> GetMessageResult:

@@ -1,11 +1,16 @@
-"""Serves StartMessageMoveTask, CancelMessageMoveTask, ListMessageMoveTasks."""
+"""Serves StartMessageMoveTask, CancelMessageMoveTask, ListMessageMoveTasks, and the extension RedriveMessages."""
 
+import msgspec
+
+from cqs.api.actions.extensions import parse_filter
 from cqs.api.context import Context
 from cqs.api.peer_names import translate_arn
 from cqs.errors import InvalidParameterValue, QueueDoesNotExist
 from cqs.model import limits
+from cqs.model.message_filter import Filter
 from cqs.model.queue import Queue
 from cqs.service.moves import tasks as move_tasks
+from cqs.shapes.extensions import RedriveMessagesRequest, RedriveMessagesResult
 from cqs.shapes.move_tasks import (
     CancelMessageMoveTaskRequest,
     CancelMessageMoveTaskResult,
@@ -17,14 +22,35 @@ from cqs.shapes.move_tasks import (
 )
 from cqs.store.interface import MoveStatus, MoveTask
 
+FILTER_BYTES_MAX = 4_096
+"""The largest filter of a task, which is stored with it."""
+
 
 async def start_message_move_task(context: Context, request: StartMessageMoveTaskRequest) -> StartMessageMoveTaskResult:
     """Starts moving the messages of a dead-letter queue in the background. Also requires the permissions for what the
     task does (`move_tasks.list_permissions`)."""
+    return StartMessageMoveTaskResult(task_handle=await _start(context, request, None))
+
+
+async def redrive_messages(context: Context, request: RedriveMessagesRequest) -> RedriveMessagesResult:
+    """Starts a move task for the matching messages. It is an action of its own, since a server that does not know the
+    filters must refuse the call: as members of StartMessageMoveTask, it would ignore them and move everything."""
+    wanted = parse_filter(request)
+    if len(msgspec.json.encode(wanted)) > FILTER_BYTES_MAX:
+        raise InvalidParameterValue(f"The filters of a redrive may have {FILTER_BYTES_MAX:,} bytes in all.")
+    handle = await _start(context, request, wanted)
+    total = task.total if (task := context.engine.moves.get(handle)) else None
+    return RedriveMessagesResult(task_handle=handle, approximate_number_of_messages_to_move=total)
+
+
+async def _start(
+    context: Context, request: StartMessageMoveTaskRequest | RedriveMessagesRequest, wanted: Filter | None
+) -> str:
     source_arn = translate_arn(context, request.source_arn)
     source, target_arn = await _authorize(context, source_arn), translate_arn(context, request.destination_arn or "")
     await context.engine.coherence.registry_sync.load_by_arn(target_arn)
-    needed = move_tasks.list_permissions(context.engine, source, target_arn) if source else []
+    origin = wanted.source if wanted else None
+    needed = move_tasks.list_permissions(context.engine, source, target_arn, origin) if source else []
     for permission, queue in needed:
         context.authorize(permission, queue)
     allowed = None
@@ -34,8 +60,7 @@ async def start_message_move_task(context: Context, request: StartMessageMoveTas
     rate = _within(
         "MaxNumberOfMessagesPerSecond", request.max_number_of_messages_per_second, limits.MOVE_RATE_MAX, absent=0
     )
-    handle = await move_tasks.start(context.engine, source_arn, target_arn, rate, allowed)
-    return StartMessageMoveTaskResult(task_handle=handle)
+    return await move_tasks.start(context.engine, source_arn, target_arn, rate, allowed, wanted)
 
 
 async def cancel_message_move_task(
@@ -84,7 +109,7 @@ def _entry(task: MoveTask) -> ListMessageMoveTasksResultEntry:
         destination_arn=task.target_arn or None,
         max_number_of_messages_per_second=task.rate_max or None,
         approximate_number_of_messages_moved=task.moved,
-        approximate_number_of_messages_to_move=task.to_move,
+        approximate_number_of_messages_to_move=task.total,
         failure_reason=task.failure or None,
         started_timestamp=task.started_ms,
     )

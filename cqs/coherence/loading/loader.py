@@ -28,6 +28,7 @@ from cqs.model import ids
 from cqs.model.pool import Selection, tenant_of
 from cqs.model.queue import Queue
 from cqs.model.sharding.shard import shard_of
+from cqs.store.interface import Stored
 from cqs.util.failures import report_progress
 
 RENEW_S = TOP_UP_LEASE_MS / 3_000
@@ -165,7 +166,7 @@ class Loader(Mechanism):
         counts[tenant] += 1
         return counts[tenant]
 
-    async def _scan(self, load: Load) -> AsyncIterator[Batch]:
+    async def _scan(self, load: Load) -> AsyncIterator[Batch[Stored]]:
         """Yields the stored messages that the shard needs. Leaves out FIFO messages in doubt that do not count as sent,
         and has expired ones deleted."""
         queue = load.queue
@@ -193,7 +194,7 @@ class Loader(Mechanism):
                 yield Batch([one for one in found if one.sent_ms > oldest_ms], page[-1].address + 1)
         yield Batch([], ids.END)
 
-    async def _read_batch(self, load: Load, batches: AsyncIterator[Batch]) -> Batch | None:
+    async def _read_batch(self, load: Load, batches: AsyncIterator[Batch[Stored]]) -> Batch[Stored] | None:
         """Returns the next batch, or None at the end. Renews the hold on the shard while a page is slow, such as one
         behind many tombstones. Otherwise this load would lose the shard, and so would the next one. If the shard is
         lost anyway, the load's token is cleared."""
@@ -209,7 +210,7 @@ class Loader(Mechanism):
         return reading.result()
 
 
-async def _split(batches: AsyncIterator[Batch]) -> AsyncIterator[Batch]:
+async def _split(batches: AsyncIterator[Batch[Stored]]) -> AsyncIterator[Batch[Stored]]:
     async for messages, following in batches:
         for end in range(CHOSEN_AT_ONCE, max(1, len(messages)) + CHOSEN_AT_ONCE, CHOSEN_AT_ONCE):
             yield Batch(
@@ -217,5 +218,5 @@ async def _split(batches: AsyncIterator[Batch]) -> AsyncIterator[Batch]:
             )
 
 
-async def _read_next(batches: AsyncIterator[Batch]) -> Batch | None:
+async def _read_next(batches: AsyncIterator[Batch[Stored]]) -> Batch[Stored] | None:
     return await anext(batches, None)

@@ -191,7 +191,7 @@ class Transfer(Mechanism):
         """
         visible_ms, held = 0, list[tuple[Queue, list[Ticket]]]()
         for shard in source.list_readable():
-            async for page in self._scan_in_flight(shard):
+            async for page in self.scan_in_flight(shard):
                 stored = await self.store.filter_stored(shard, [entry.address for entry in page])
                 visible_ms = max([visible_ms, *(entry.visible_ms for entry in page if entry.address in stored)])
                 gone = [entry.address for entry in page if entry.address not in stored]
@@ -207,7 +207,8 @@ class Transfer(Mechanism):
             await self.updates.remove(shard, [ticket.address for ticket in tickets])
         return visible_ms
 
-    async def _scan_in_flight(self, source: Queue) -> AsyncIterator[list[Entry]]:
+    async def scan_in_flight(self, source: Queue) -> AsyncIterator[list[Entry]]:
+        """Yields the cache's entries of a shard's messages in flight, page by page."""
         after: int | None = None
         while True:
             page = await self.cache.peek(shard_of(source), State.IN_FLIGHT, after, IN_FLIGHT_AT_ONCE)

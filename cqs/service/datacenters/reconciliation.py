@@ -212,7 +212,7 @@ class _Name:
                 report_progress()
         return count
 
-    async def _scan(self, orphan: Queue, start: int) -> AsyncIterator[Batch]:
+    async def _scan(self, orphan: Queue, start: int) -> AsyncIterator[Batch[Stored]]:
         async for page in self.store.scan(orphan, start):
             report_progress()
             yield Batch(page, page[-1].address + 1)

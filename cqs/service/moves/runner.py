@@ -1,6 +1,6 @@
 """Executes move tasks concurrently, one batch per step, until each has ended. A move task (StartMessageMoveTask) moves
 the messages of a dead-letter queue to other queues. Each step takes a batch as a receive does, so a lease hides the
-batch while it is moved.
+batch while it is moved. A task with a scope finds its batches as `cqs.service.moves.selected` says.
 
 A task moves only as many messages as were ready when it began, so messages that fail again and come back do not go
 round in circles. Delayed and in-flight messages stay. A task resumed after a restart takes what is still there, so it
@@ -17,6 +17,7 @@ after the store has moved them     crash: the next fill or sweep finds them in t
 import asyncio
 import math
 from collections.abc import Coroutine, Sequence
+from itertools import groupby
 
 import msgspec
 import structlog
@@ -29,13 +30,14 @@ from cqs.model.jobs.job_id import keep_job_id
 from cqs.model.message import Message
 from cqs.model.queue import Queue
 from cqs.model.sharding.shard import shard_of
-from cqs.service import revisibility
+from cqs.service import matches, revisibility
 from cqs.service.engine import Engine
 from cqs.service.moves import tasks as move_tasks
 from cqs.service.moves.pace import size_batch, time_batch_ms
+from cqs.service.moves.selected import Selected
 from cqs.service.moves.table import ACTIVE, source_of
 from cqs.service.pools import rules as pool_rules
-from cqs.store.interface import Move, MoveStatus, MoveTask
+from cqs.store.interface import Move, MoveScope, MoveStatus, MoveTask
 from cqs.util.aio import cancel_all
 from cqs.util.failures import report_failure, report_progress
 from cqs.util.loops import DONE, Loop, Sleep, retry_forever
@@ -99,6 +101,7 @@ class _Mover:
     def __init__(self, engine: Engine, handle: str) -> None:
         self._engine, self._handle, self._backoff = engine, handle, Backoff()
         self._held_until_ms: int | None = None
+        self._selected = Selected()
 
     def build_loop(self) -> Loop:
         effect = "A move task does not go on."
@@ -112,8 +115,9 @@ class _Mover:
             if self._held_until_ms is None:
                 self._held_until_ms = await _begin(engine, handle)
                 return Sleep(0)  # That may have taken longer than this node leads.
-            wait_ms = await _finish_on_cancel(step(engine, handle, self._held_until_ms))
+            wait_ms = await _finish_on_cancel(step(engine, handle, self._held_until_ms, self._selected))
         except Exception as error:
+            self._selected = Selected()
             _log.warning("move_task_step_failed", reason=report_failure(error))
             if not isinstance(error, CqsError) and (task := engine.moves.get(handle)) and task.status in ACTIVE:
                 await _finish_on_cancel(_end(engine, task, MoveStatus.FAILED, BUG))
@@ -136,10 +140,10 @@ async def _begin(engine: Engine, handle: str) -> int:
     return min(held_until_ms, engine.clock.now_ms() + LEASE_MS)
 
 
-async def step(engine: Engine, handle: str, held_until_ms: int = 0) -> int | None:
+async def step(engine: Engine, handle: str, held_until_ms: int = 0, selected: Selected | None = None) -> int | None:
     """Moves one batch. Returns how long to wait before the next step (ms), or None if the task has ended. With nothing
     ready it ends, but not before `held_until_ms`. Raises CqsError if the store or cache failed; the next step may
-    succeed."""
+    succeed. `selected` carries the position of a task with a scope from step to step."""
     task = engine.moves.get(handle)
     if task is None or task.status not in ACTIVE:
         return None
@@ -147,7 +151,10 @@ async def step(engine: Engine, handle: str, held_until_ms: int = 0) -> int | Non
     source = source_of(task, engine.registry)
     status, failure = _status(engine, task, source, engine.clock.now_ms())
     if status is MoveStatus.RUNNING and source is not None:
-        status, failure = await _move_some(engine, source, task, held_until_ms)
+        if task.scope is None:
+            status, failure = await _move_some(engine, source, task, held_until_ms)
+        else:
+            status, failure = await _move_selected(engine, source, task, task.scope, selected or Selected())
     after = engine.moves.get(handle)
     assert after is not None, "an active task stays in the table"
     if status is not MoveStatus.RUNNING:
@@ -165,7 +172,7 @@ def _status(engine: Engine, task: MoveTask, source: Queue | None, now_ms: int) -
         return MoveStatus.CANCELLED, ""
     if source is None or (task.target_arn and engine.registry.of_arn(task.target_arn) is None):
         return MoveStatus.FAILED, NO_QUEUE
-    if task.moved >= task.to_move:
+    if task.scope is None and task.moved >= task.to_move:
         return MoveStatus.COMPLETED, ""
     if now_ms - task.started_ms > limits.MOVE_TASK_MS_MAX:
         return MoveStatus.FAILED, TOO_LONG
@@ -193,6 +200,23 @@ async def _move_some(engine: Engine, source: Queue, task: MoveTask, held_until_m
     await engine.clock.sleep(HELD_POLL_MS / 1_000)
     for shard in shards:
         await revisibility.reveal(engine, shard_of(shard))
+    return MoveStatus.RUNNING, ""
+
+
+async def _move_selected(
+    engine: Engine, source: Queue, task: MoveTask, scope: MoveScope, selected: Selected
+) -> tuple[MoveStatus, str]:
+    """Moves the next matches. Returns RUNNING, or how and why the task ends after them."""
+    async with engine.coherence.transfer.movers:
+        found = await selected.take(engine, source, scope, size_batch(task.rate_max, task.moved, BATCH_MAX))
+        if found is None:
+            return (MoveStatus.FAILED, matches.HELD) if selected.held else (MoveStatus.COMPLETED, "")
+        for number, run in groupby(found, lambda one: one.shard):
+            pending = {one.message.address: one.message for one in run}
+            if _is_cancelling(engine, task):
+                break
+            if failure := await _move_part(engine, source.with_shard(number), task, list(pending.values()), pending):
+                return MoveStatus.FAILED, failure
     return MoveStatus.RUNNING, ""
 
 
@@ -258,8 +282,8 @@ def _explain_damage(engine: Engine, source: Queue, pending: dict[int, Received],
     return f"Message {ids.text_of(min(damaged))} is damaged, and its group may not overtake it." if damaged else ""
 
 
-async def _move_part(
-    engine: Engine, source: Queue, task: MoveTask, messages: Sequence[Message], pending: dict[int, Received]
+async def _move_part[T](
+    engine: Engine, source: Queue, task: MoveTask, messages: Sequence[Message], pending: dict[int, T]
 ) -> str:
     """Moves these messages to their targets, and removes the moved ones from `pending`. Returns why the task must fail,
     or ""."""

@@ -1,5 +1,5 @@
-"""Starts, lists and cancels move tasks. A move task moves the messages of a dead-letter queue, its source, back to
-their queues or to another queue, in the background.
+"""Starts, lists and cancels move tasks. A move task moves the messages of a dead-letter queue or an archive, its
+source, back to their queues or to another queue, in the background. A task with a scope moves only those that match.
 
               start                     nothing ready, or as many moved as were there
                 └──► RUNNING ─────────────────────────────────────────────► COMPLETED
@@ -47,14 +47,16 @@ from cqs.errors import (
     ServiceUnavailable,
     StoreUnavailable,
 )
-from cqs.model import limits
+from cqs.model import ids, limits
+from cqs.model.features import MOVE_SCOPES
+from cqs.model.message_filter import EVERYTHING, Filter
 from cqs.model.queue import Queue, name_of_arn
 from cqs.model.sharding.shard import shard_of
-from cqs.service import counts
+from cqs.service import counts, matches
 from cqs.service.engine import Engine
 from cqs.service.moves.table import ACTIVE, RUNNING_ALREADY, is_orphan
 from cqs.store.coordination import Announcement
-from cqs.store.interface import MoveStatus, MoveTask
+from cqs.store.interface import MoveScope, MoveStatus, MoveTask
 from cqs.telemetry.changes.notes import note
 
 STARTED, CANCELLED = "move task", "move task cancelled"
@@ -73,13 +75,25 @@ class _Handle(msgspec.Struct, frozen=True, rename="camel"):
     source_arn: str
 
 
-def list_permissions(engine: Engine, source: Queue, target_arn: str) -> list[tuple[str, Queue]]:
+def list_origins(engine: Engine, source: Queue) -> list[Queue]:
+    """Returns the queues that have `source` as their dead-letter queue or as their archive, by name."""
+    origins = [*engine.registry.sources(source, "", sys.maxsize), *_list_archiving(engine, source)]
+    return sorted({one.uid: one for one in origins}.values(), key=lambda one: one.name)
+
+
+def _list_archiving(engine: Engine, archive: Queue) -> list[Queue]:
+    return [one for one in engine.registry.of_account(archive.account) if one.flow and one.flow.archive == archive.name]
+
+
+def list_permissions(
+    engine: Engine, source: Queue, target_arn: str, origin: str | None = None
+) -> list[tuple[str, Queue]]:
     """Returns the permissions that a caller needs for a task, and on which queues, as on AWS: those for moving the
-    messages by hand. Without a target, messages go back where they came from; the queues that have `source` as their
-    dead-letter queue stand for those."""
+    messages by hand. Without a target, messages go back where they came from; `list_origins` stands for those queues,
+    or only the one named `origin` if the task selects its messages."""
     taking = [("ReceiveMessage", source), ("DeleteMessage", source)]
     named = engine.registry.of_arn(target_arn)
-    targets = [named] if target_arn else engine.registry.sources(source, "", sys.maxsize)
+    targets = [named] if target_arn else [one for one in list_origins(engine, source) if origin in (None, one.name)]
     return taking + [("SendMessage", one) for one in targets if one is not None and one.account == source.account]
 
 
@@ -100,14 +114,24 @@ def limit_targets(
 
 
 async def start(
-    engine: Engine, source_arn: str, target_arn: str, rate_max: int, allowed_arns: frozenset[str] | None = None
+    engine: Engine,
+    source_arn: str,
+    target_arn: str,
+    rate_max: int,
+    allowed_arns: frozenset[str] | None = None,
+    wanted: Filter | None = None,
 ) -> str:
     """Starts a task and returns its handle, durably. If `target_arn` is empty, each message returns to the queue it
     came from. `rate_max` is in messages per second, and 0 sets no limit. Raises ResourceNotFound if a queue does not
     exist, InvalidParameterValue (a bad ARN or rate, no dead-letter queue, a task is already running), OverLimit,
-    ServiceUnavailable while the cache is being filled, StoreUnavailable, OutcomeUnknown."""
+    ServiceUnavailable while the cache is being filled, StoreUnavailable, OutcomeUnknown.
+
+    With `wanted`, the task has a scope, and the source may be any queue. That raises UnsupportedOperation while an
+    older server runs. An archive's task always has a scope, since its messages come back while it runs."""
     source = _source(engine, source_arn)
-    if not engine.registry.sources(source, "", 1):
+    if wanted is None and _list_archiving(engine, source):
+        wanted = EVERYTHING
+    if wanted is None and not engine.registry.sources(source, "", 1):
         raise InvalidParameterValue(f"{NO_DEAD_LETTER_QUEUE}.")
     if target_arn:
         await engine.coherence.registry_sync.load_by_arn(target_arn)
@@ -116,6 +140,7 @@ async def start(
         reason = f"Must be between 1 and {limits.MOVE_RATE_MAX}, if provided."
         raise InvalidParameterValue.of(rate_max, "MaxNumberOfMessagesPerSecond", reason)
     await _fill(engine, source)
+    scope = None if wanted is None else await _build_scope(engine, source, wanted)
     task = MoveTask(
         handle=_write_handle(engine, source_arn),
         source=source.key,
@@ -124,7 +149,8 @@ async def start(
         target_arn=target_arn,
         allowed_arns=allowed_arns,
         rate_max=rate_max,
-        to_move=(await counts.count(engine, source)).ready,
+        to_move=0 if scope else (await counts.count(engine, source)).ready,
+        scope=scope,
         started_ms=engine.clock.now_ms(),
     )
     async with _lock_source(engine, task):
@@ -133,9 +159,21 @@ async def start(
             task = _newest(engine, task)
             await _save_new(engine, task)
             engine.moves.put(task)
-    note(source.arn, f"all to {target_arn or 'their sources'}")
+    note(
+        source.arn,
+        f"{'all' if wanted is None or wanted.is_empty else 'a selection'} to {target_arn or 'their sources'}",
+    )
     await engine.cluster.announcements.publish(Announcement(STARTED, task.handle))
     return task.handle
+
+
+async def _build_scope(engine: Engine, source: Queue, wanted: Filter) -> MoveScope:
+    await engine.cluster.require(MOVE_SCOPES)
+    end_id = ids.text_of(engine.addresses.next(engine.store.partition_count))
+    if wanted.is_empty:
+        return MoveScope(wanted, end_id, (await counts.count(engine, source)).ready)
+    counted = await matches.count(engine, source, wanted.matches, wanted)
+    return MoveScope(wanted, end_id, counted.found if counted.is_whole else None)
 
 
 def _newest(engine: Engine, task: MoveTask) -> MoveTask:
@@ -195,7 +233,7 @@ async def cancel(engine: Engine, handle: str) -> int:
     task = msgspec.structs.replace(task, status=MoveStatus.CANCELLING)
     engine.moves.put(task)
     await engine.store.save_move_task(task)
-    note(task.source_arn, f"cancelled after {task.moved} of {task.to_move}")
+    note(task.source_arn, f"cancelled after {task.moved}" + ("" if task.total is None else f" of {task.total}"))
     await engine.cluster.announcements.publish(Announcement(CANCELLED, handle))
     return task.moved
 

@@ -24,6 +24,7 @@ FURTHER = {
     "ChangeMessages": [DELETE],
     "ChangeLeases": [DELETE],
     "StartMessageMoveTask": [RECEIVE, DELETE, SEND],
+    "RedriveMessages": [RECEIVE, DELETE, SEND],
     "Subscribe": [SEND],
     "SetSubscriptionAttributes": [SEND],
     "PeekKeptCopies": [RECEIVE, "sqs:GetQueueAttributes"],

@@ -1,20 +1,19 @@
 """`cqs peek`: shows messages without receiving them."""
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable
 from textwrap import indent
 from typing import Any
 
 import click
 
+from cqs.cli.commands.messages import selection
 from cqs.cli.commands.no_effect import warn_of_no_effect
 from cqs.cli.commands.pause_notice import warn_if_paused
 from cqs.cli.commands.server_command import Session, server_command, table
-from cqs.client import Client
 from cqs.model.dead_letter_reason import Failure, parse_failure
 from cqs.model.jobs.job_body import read_task
 from cqs.util.terminal import escape_cell, escape_text
 
-PAGE_MAX = 100
 BODY_SHOWN, REASON_SHOWN = 60, 80
 _TITLES, _JOB_TITLES = ("message id", "group", "received", "bytes", "body"), ("task", "attempt", "reason")
 
@@ -23,11 +22,7 @@ _TITLES, _JOB_TITLES = ("message id", "group", "received", "bytes", "body"), ("t
 @click.argument("queue")
 @click.option("-n", "--count", type=click.IntRange(1), default=10, show_default=True)
 @click.option("--state", type=click.Choice(["ready", "in_flight", "delayed"]), default="ready", show_default=True)
-@click.option("--contains", metavar="TEXT", help="Only bodies that contain this text, ignoring case.")
-@click.option("--group", metavar="ID", help="Only this message group.")
-@click.option(
-    "-a", "--attribute", "attributes", multiple=True, metavar="NAME[=VALUE]", help="Only messages with this attribute."
-)
+@selection.with_selection
 @click.option("--scan-limit", type=int, metavar="N", help="Messages that one call to the server looks at.")
 @click.option("--id", "message_id", metavar="ID", help="Only this message, whatever its state.")
 @click.option("--traceback", is_flag=True, help="Also print each whole reason and traceback, as --id does.")
@@ -36,12 +31,10 @@ def command(
     queue: str,
     count: int,
     state: str,
-    contains: str | None,
-    group: str | None,
-    attributes: Sequence[str],
     scan_limit: int | None,
     message_id: str | None,
     traceback: bool,
+    **given: Any,
 ) -> None:
     """Show messages without receiving them: nothing is hidden or counted."""
     client = session.client
@@ -50,33 +43,17 @@ def command(
         warn_of_no_effect("with -o json, which always has whole reasons and tracebacks", "traceback")
     warn_if_paused(session, url)
     if message_id is not None:
-        warn_of_no_effect("with --id", "count", "state", "contains", "group", "attributes", "scan_limit")
+        warn_of_no_effect("with --id", "count", "state", *selection.NAMES, "scan_limit")
         _show(session, [client.call("GetMessage", QueueUrl=url, MessageId=message_id)["Message"]], is_detailed=True)
         return
-    *earlier, attribute = attributes or (None,)
+    *earlier, attribute = given["attributes"] or (None,)
     session.warn(*(f"--attribute {one} has no effect: only the last one is used" for one in earlier))
-    wanted = {"contains": contains, "group": group, "attributes": attribute}
-    warn_of_no_effect("when empty", *(option for option, text in wanted.items() if text == ""))
-    if not any(wanted.values()):
-        warn_of_no_effect("without --contains, --group or --attribute", "scan_limit")
-    name, equals, value = (attribute or "").partition("=")
-    filters = {
-        "State": state,
-        "ScanLimit": scan_limit,
-        "ContainsText": contains,
-        "MessageGroupId": group,
-        "AttributeName": name or None,
-        "AttributeValue": value if equals else None,
-    }
-    _show(session, _peek(client, url, count, filters), is_detailed=traceback)
-
-
-def _peek(client: Client, url: str, count: int, filters: dict[str, Any]) -> Iterator[dict[str, Any]]:
-    token = None
-    while count > 0 and token != "":
-        page = client.call("PeekMessages", QueueUrl=url, MaxResults=min(PAGE_MAX, count), NextToken=token, **filters)
-        yield from page["Messages"]
-        count, token = count - len(page["Messages"]), page.get("NextToken", "")
+    members = selection.read_selection(session, given)
+    warn_of_no_effect("when empty", *(name for name, text in (given | {"attributes": attribute}).items() if text == ""))
+    if not members:
+        warn_of_no_effect("without an option that selects messages", "scan_limit")
+    found = selection.peek(client, url, count, members | {"State": state, "ScanLimit": scan_limit})
+    _show(session, found, is_detailed=traceback)
 
 
 def _show(session: Session, messages: Iterable[dict[str, Any]], *, is_detailed: bool) -> None:

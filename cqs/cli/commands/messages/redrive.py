@@ -1,12 +1,15 @@
-"""`cqs redrive`: moves the messages of a dead-letter queue back to their source queues, or elsewhere."""
+"""`cqs redrive`: moves the messages of a dead-letter queue or an archive back to their source queues, or elsewhere."""
 
+import sys
 import time
+from collections import Counter
 from contextlib import suppress
 from typing import Any
 
 import click
 
 from cqs.cli.commands.message_counts import MessageCounts, count_messages
+from cqs.cli.commands.messages import selection
 from cqs.cli.commands.no_effect import warn_of_no_effect
 from cqs.cli.commands.pause_notice import warn_if_paused
 from cqs.cli.commands.progress import showing_progress
@@ -15,6 +18,7 @@ from cqs.client import CallFailed
 from cqs.client.optional import optional_calls
 from cqs.errors import NO_DEAD_LETTER_QUEUE
 from cqs.model.limits import MOVE_RATE_MAX
+from cqs.util.clock import SystemClock
 from cqs.util.plural import counted
 
 POLL_S = 1.0
@@ -26,6 +30,8 @@ _ACTIVE = ("RUNNING", "CANCELLING")
 @retrying_command
 @click.argument("queue")
 @click.option("--to", "target", metavar="QUEUE", help="Destination. [default: the queue each message came from]")
+@selection.with_selection
+@click.option("--dry-run", "is_dry", is_flag=True, help="Move nothing; count the messages for each destination.")
 @click.option(
     "--rate", type=click.IntRange(1, MOVE_RATE_MAX), metavar="N", help="Maximum number of messages per second."
 )
@@ -42,17 +48,23 @@ def command(
     queue: str,
     target: str | None,
     rate: int | None,
+    is_dry: bool,
     is_waiting: bool,
     is_listing: bool,
     is_cancelling: bool,
+    **given: Any,
 ) -> None:
-    """Move the messages of a dead-letter queue back to where they came from; list and cancel such tasks.
+    """Move the messages of a dead-letter queue or an archive back to where they came from; list and cancel such tasks.
 
+    In an archive, --since and --until select by the time of the delete.
     Messages that are in flight or delayed stay. Expired jobs are dead-lettered again; `cqs resend` runs them.
     """
     source = session.client.queue_arn(queue)
+    if is_dry and is_cancelling:
+        raise click.UsageError("--cancel has no dry run; --list shows the running task")
     if is_listing or is_cancelling:
-        warn_of_no_effect("with --cancel" if is_cancelling else "with --list", "target", "rate")
+        unused = ("target", *selection.NAMES, "is_dry", "rate")
+        warn_of_no_effect("with --cancel" if is_cancelling else "with --list", *unused)
         if is_cancelling:
             _cancel(session, source, is_waiting=is_waiting, is_listing=is_listing)
         else:
@@ -61,19 +73,46 @@ def command(
         return
     url = session.client.queue_url(queue)
     destination = None if target is None else session.client.queue_arn(target)
-    if (before := count_messages(session.client, url)) is not None:
+    members = _read_selection(session, given)
+    if is_dry:
+        warn_of_no_effect("with --dry-run", "rate", "is_waiting")
+        _show_counts(session, url, destination, members)
+        return
+    if (before := None if members else count_messages(session.client, url)) is not None:
         session.warn(f"{counted(before.ready, 'message')} to move")
-    started = _start_task(session, source, destination, rate)
+    started = _start_task(session, source, destination, rate, members)
+    if members:
+        total = started.get("ApproximateNumberOfMessagesToMove")
+        session.warn("the search for matches goes on" if total is None else f"{counted(total, 'message')} to move")
     _warn_of_pauses(session, url, target)
     if is_waiting:
         task = _wait(session, source)
         _show(session, [task])
-        _warn_of_rest(session, url, count_messages(session.client, url))
-        _check_end(task, "COMPLETED")
     else:
         session.report(started, started["TaskHandle"])
-        if before is not None:
-            _warn_of_rest(session, url, before._replace(ready=0))
+    rest = count_messages(session.client, url) if is_waiting or members else before
+    _warn_of_rest(session, url, rest._replace(ready=0) if rest and (members or not is_waiting) else rest)
+    if is_waiting:
+        _check_end(task, "COMPLETED")
+
+
+def _read_selection(session: Session, given: dict[str, Any]) -> dict[str, Any]:
+    """Reads the selection, and refuses the options of which a peek only warns: without them, more would be moved."""
+    if len(given["attributes"]) > 1:
+        raise click.UsageError("--attribute can be given only once")
+    if "" in (*given.values(), *given["attributes"]):
+        raise click.UsageError("an option that selects messages is empty; leave it out to move them all")
+    return selection.read_selection(session, given)
+
+
+def _show_counts(session: Session, url: str, destination: str | None, members: dict[str, Any]) -> None:
+    """Counts the matches by their destination. It leaves out what arrives meanwhile, so that it ends."""
+    now_ms = max(SystemClock().now_ms() + 1, members.get("Since", 0))
+    found = selection.peek(session.client, url, sys.maxsize, members | {"Until": members.get("Until", now_ms)})
+    arns = (destination or one["Attributes"].get("DeadLetterQueueSourceArn", "") for one in found)
+    counts = Counter(arn.rpartition(":")[2] or "(unknown: needs --to)" for arn in arns)
+    session.warn(f"{counted(counts.total(), 'message')} would be moved")
+    session.show(counts, ["to", "messages"], sorted(counts.items()))
 
 
 def _cancel(session: Session, source: str, *, is_waiting: bool, is_listing: bool) -> None:
@@ -119,15 +158,22 @@ def _warn_of_rest(session: Session, url: str, rest: MessageCounts | None) -> Non
         session.warn(f"left in {url.rpartition('/')[2]}: {left}; a redrive takes only what is ready when it starts")
 
 
-def _start_task(session: Session, source: str, destination: str | None, rate: int | None) -> dict[str, Any]:
+def _start_task(
+    session: Session, source: str, destination: str | None, rate: int | None, members: dict[str, Any]
+) -> dict[str, Any]:
+    action = "RedriveMessages" if members else "StartMessageMoveTask"
     try:
         return session.client.call(
-            "StartMessageMoveTask", SourceArn=source, DestinationArn=destination, MaxNumberOfMessagesPerSecond=rate
+            action, SourceArn=source, DestinationArn=destination, MaxNumberOfMessagesPerSecond=rate, **members
         )
     except CallFailed as error:
+        if members and error.is_unknown_action:
+            raise CallFailed(f"nothing was moved: {selection.TOO_OLD}") from error
         if NO_DEAD_LETTER_QUEUE not in str(error):
             raise
-        raise error.hinted("no queue names it in its RedrivePolicy (`cqs set QUEUE` shows that)") from error
+        raise error.hinted(
+            "no queue names it in its RedrivePolicy or cqs:archive (`cqs set QUEUE` shows that)"
+        ) from error
 
 
 def _list_tasks(session: Session, source: str) -> list[dict[str, Any]]:

@@ -16,6 +16,7 @@ from cqs.model.queue import is_fifo_url
 @click.argument("message_ids", metavar="ID...", nargs=-1, required=True)
 @click.option("--to", "target", metavar="QUEUE", help="Destination. [default: the same queue]")
 @click.option("--body", metavar="TEXT", help="New body; - reads standard input. [default: that of each message]")
+@click.option("--group", metavar="ID", help="New message group. [default: that of each message]")
 @click.option("--delay", type=Seconds())
 @click.option("--delete", "is_deleting", is_flag=True, help="Delete the original once the copy is stored.")
 def command(
@@ -24,6 +25,7 @@ def command(
     message_ids: Sequence[str],
     target: str | None,
     body: str | None,
+    group: str | None,
     delay: int | None,
     is_deleting: bool,
 ) -> None:
@@ -46,6 +48,7 @@ def command(
             MessageId=message_id,
             DestinationQueueUrl=to,
             MessageBody=body,
+            MessageGroupId=group,
             DelaySeconds=delay,
             DeleteOriginal=is_deleting,
         )

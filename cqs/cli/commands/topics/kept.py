@@ -11,7 +11,8 @@ from typing import Any
 
 import click
 
-from cqs.cli.commands.messages.peek import BODY_SHOWN, PAGE_MAX
+from cqs.cli.commands.messages.peek import BODY_SHOWN
+from cqs.cli.commands.messages.selection import PAGE_MAX
 from cqs.cli.commands.no_effect import warn_of_no_effect
 from cqs.cli.commands.pause_notice import warn_if_paused
 from cqs.cli.commands.server_command import Session, confirmed, retrying_command, server_command, table

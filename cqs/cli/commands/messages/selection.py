@@ -1,0 +1,80 @@
+"""The options by which `cqs peek` and `cqs redrive` select messages, and the peek that applies them."""
+
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any
+
+import click
+
+from cqs.cli.commands.server_command import Session
+from cqs.client import CallFailed, Client
+from cqs.util.clock import SystemClock
+from cqs.util.moment import EXAMPLES, parse_moment_ms, write_moment
+
+PAGE_MAX = 100
+NAMES = ("since", "until", "contains", "group", "attributes", "origin")
+"""The parameters that `with_selection` adds."""
+TOO_OLD = "the server can't make this selection: it must be a newer CQS, without --strict"
+_ECHOED = ("Since", "Until", "SourceQueueName")
+_OPTIONS = (
+    click.option(
+        "--since",
+        metavar="TIME",
+        help=f"Only messages that arrived in this queue then or later: {EXAMPLES}. Without a zone, it is local time.",
+    ),
+    click.option("--until", metavar="TIME", help="Only messages that arrived before this time."),
+    click.option("--contains", metavar="TEXT", help="Only bodies that contain this text, ignoring case."),
+    click.option("--group", metavar="ID", help="Only this message group."),
+    click.option(
+        "-a",
+        "--attribute",
+        "attributes",
+        multiple=True,
+        metavar="NAME[=VALUE]",
+        help="Only messages with this attribute.",
+    ),
+    click.option("--from", "origin", metavar="QUEUE", help="Only what was dead-lettered or archived from this queue."),
+)
+
+
+def with_selection[C: Callable[..., Any]](function: C) -> C:
+    """Adds the options; the command gets them as keyword arguments."""
+    for option in reversed(_OPTIONS):
+        function = option(function)
+    return function
+
+
+def read_selection(session: Session, given: Mapping[str, Any]) -> dict[str, Any]:
+    """Returns the members of a request for these options, and prints the range of times. Only the last attribute
+    counts. Raises UsageError."""
+    now_ms = SystemClock().now_ms()
+    try:
+        times = {name: parse_moment_ms(given[name], now_ms) for name in ("since", "until") if given[name] is not None}
+    except ValueError as error:
+        raise click.UsageError(str(error)) from error
+    told = " ".join(f"{name} {write_moment(at_ms)}" for name, at_ms in times.items())
+    if "until" in times and times.get("since", 0) > times["until"]:
+        raise click.UsageError(f"--since is after --until: {told}")
+    if times:
+        session.warn(f"selecting what arrived {told}")
+    name, equals, value = "".join(given["attributes"][-1:]).partition("=")
+    members = {
+        "Since": times.get("since"),
+        "Until": times.get("until"),
+        "ContainsText": given["contains"] or None,
+        "MessageGroupId": given["group"] or None,
+        "AttributeName": name or None,
+        "AttributeValue": value if equals else None,
+        "SourceQueueName": given["origin"].rpartition("/")[2].rpartition(":")[2] if given["origin"] else None,
+    }
+    return {member: value for member, value in members.items() if value is not None}
+
+
+def peek(client: Client, url: str, count: int, members: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
+    """Yields up to `count` messages. Raises CallFailed, also if the server has ignored a part of the selection."""
+    token = None
+    while count > 0 and token != "":
+        page = client.call("PeekMessages", QueueUrl=url, MaxResults=min(PAGE_MAX, count), NextToken=token, **members)
+        if any(page.get(name) != members.get(name) for name in _ECHOED):
+            raise CallFailed(TOO_OLD)
+        yield from page["Messages"]
+        count, token = count - len(page["Messages"]), page.get("NextToken", "")

@@ -1,0 +1,43 @@
+"""Fills archives for the tests that search and replay them."""
+
+from cqs.cache.interface import State
+from cqs.service import peek
+from cqs.service.message_rules import MessageInput
+from cqs.service.send import send
+
+MINUTE_MS = 60_000
+
+
+async def make_archived(bench, name="billing", archive_name="archive", **tags):
+    """Returns a queue and its archive."""
+    suffix = ".fifo" if name.endswith(".fifo") else ""
+    archive = await bench.create(archive_name + suffix)
+    return await bench.create(name, {"cqs:archive": archive.name, **tags}), archive
+
+
+async def archive_all(bench, queue, archive):
+    """Moves the queue's ready messages as their deletes do."""
+    found, _ = await peek.collect(bench.engine, queue, [State.READY])
+    for one in found:
+        shard = queue.with_shard(one.shard)
+        entry = await peek.look_up(bench.engine, shard, one.message.address)
+        await bench.engine.coherence.dead_letters.move(shard, archive, [entry], {})
+
+
+async def put_away(bench, queue, archive, *bodies, attributes=()):
+    """Sends and archives the bodies, each in the group of its first letter, and lets a minute pass. Returns their ids."""
+    sent = []
+    for body in bodies:
+        dedup_id = body if queue.settings.is_fifo else None
+        sent.append(
+            await send(bench.engine, queue, MessageInput(body, attributes, None, None, body[0], dedup_id), "me")
+        )
+    await archive_all(bench, queue, archive)
+    bench.clock.advance_ms(MINUTE_MS)
+    return [one.message_id for one in sent]
+
+
+async def list_bodies(bench, queue):
+    """Returns the stored bodies in the order of delivery."""
+    stored = await bench.stored(queue)
+    return [one.body for one in sorted(stored, key=lambda one: (queue.settings.is_fifo * one.sequence, one.address))]
