@@ -42,13 +42,13 @@ class Whereabouts:
 
 
 class _Named(Filter, frozen=True, kw_only=True):
-    """Selects the messages that have this id, or whose envelope has it as that of its publish."""
+    """Selects the messages that have one of these ids, or whose envelope has one as that of its publish."""
 
-    name: str
+    names: frozenset[str]
 
     def matches(self, message: Message) -> bool:
-        envelope = read_envelope(message.body) if self.name in message.body else None
-        return self.name in list_ids(message) or (envelope is not None and envelope.message_id == self.name)
+        envelope = read_envelope(message.body)
+        return bool(self.names & list_ids(message)) or (envelope is not None and str(envelope.message_id) in self.names)
 
 
 async def locate(engine: Engine, queues: Sequence[Queue], wanted: str, trail: Sequence[int]) -> Whereabouts:
@@ -66,7 +66,8 @@ async def locate(engine: Engine, queues: Sequence[Queue], wanted: str, trail: Se
         return result
     result.is_read = True
     made_ms = ids.read_time_ms(wanted)
-    named = _Named(name=wanted, since_ms=max(0, made_ms - SKEW_MS) if made_ms else None)
+    names = frozenset([wanted, *ids.texts_of(trail)])
+    named = _Named(names=names, since_ms=max(0, made_ms - SKEW_MS) if made_ms else None)
     for queue in await filter_nonempty(engine, queues):
         is_whole = engine.clock.monotonic_s() < until_s and len(result.found) < FOUND_MAX
         for state in State if is_whole else ():

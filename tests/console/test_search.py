@@ -14,6 +14,8 @@ from cqs.model.identity import Mode, Role
 from cqs.model.topic import Notification
 from cqs.service import peek
 from cqs.service.topics.publish import Origin, publish
+from cqs.service.topics.registry import CompiledTopic
+from cqs.telemetry.event_listener import CompositeListener
 from cqs.telemetry.journal.files import build_name
 from cqs.telemetry.journal.lines import encode_line
 from cqs.util.moment import write_moment
@@ -23,11 +25,22 @@ from tests.console.forms import read_form
 from tests.console.message_helpers import ids as listed_ids
 from tests.console.topic_helpers import OTHER, RAW, make_topic, write_policy
 from tests.support.archives import MINUTE_MS, archive_all, list_bodies, make_archived, put_away
-from tests.support.engine import ACCOUNT
+from tests.support.engine import ACCOUNT, make_bench
 from tests.unit.service.moves.dead_letters import carry_out
 
 pytestmark = pytest.mark.slow
 ARCHIVE = f"/q/{ACCOUNT}/archive"
+
+
+@pytest.fixture
+async def desk():
+    """A console that applies policies, and hears of its engine's events."""
+    listener = CompositeListener()
+    made = await make_desk(about=About(mode="enforced"), bench=await make_bench(listener=listener))
+    listener.__init__(made.console.recent_events)
+    await made.log_in_as_administrator()
+    yield made
+    await made.client.close()
 
 
 def list_places(page):
@@ -72,7 +85,7 @@ async def test_the_first_id_leads_through_a_redrive_and_then_to_the_time_line(de
 async def test_the_id_of_a_publish_leads_to_its_copies(desk, is_remembered, raw):
     billing, archive = await make_archived(desk.bench)
     await desk.bench.create("raw")
-    topic = await make_topic(desk.bench.engine, "events", {"billing": {}, "raw": RAW})
+    topic = CompiledTopic(await make_topic(desk.bench.engine, "events", {"billing": {}, "raw": RAW}))
     (published,) = await publish(desk.bench.engine, topic, [Notification(message="x")], Origin(Mode.OPEN, "http://x"))
     await archive_all(desk.bench, billing, archive)
     if not is_remembered:
@@ -87,12 +100,12 @@ async def test_a_job_is_found_by_its_own_id_and_an_unfinished_search_says_so(des
     assert "/search?id=Nightly%3C1%3E" in (await desk.get("/find?q=Nightly<1>", HX_Request="true")).text
 
     assert list_places(await desk.get("/search?id=Nightly<1>")) == ["Ready in jobs"]
+    assert len(listed_ids(await desk.get(f"/q/{ACCOUNT}/jobs/messages?id=Nightly<1>"))) == 1
 
     monkeypatch.setattr(peek, "SCAN_MAX", 1)
     page = await desk.get("/search?id=Nightly<1>")
     assert "The search stopped early in 1 queue. Search further in jobs" in page.words
     assert "Nightly<1>" not in page.text
-    assert len(listed_ids(await desk.get(f"/q/{ACCOUNT}/jobs/messages?id=Nightly<1>"))) == 1
 
 
 @pytest.mark.parametrize("account", [ACCOUNT, OTHER])

@@ -25,7 +25,7 @@ async def archive_all(bench, queue, archive):
 
 
 async def put_away(bench, queue, archive, *bodies, attributes=()):
-    """Sends and archives the bodies, each in the group of its first letter, and lets a minute pass. Returns their ids."""
+    """Sends and archives each body in the group of its first letter, and lets a minute pass. Returns the ids."""
     sent = []
     for body in bodies:
         dedup_id = body if queue.settings.is_fifo else None

@@ -46,7 +46,7 @@ from cqs.service.engine import Engine
 from cqs.service.pools import rules as pool_rules
 from cqs.service.queues import draw_uid
 from cqs.store.global_store import GlobalStore, QueueChange
-from cqs.store.interface import READ_AT_ONCE, Move
+from cqs.store.interface import READ_AT_ONCE, Move, Stored
 from cqs.telemetry.audit.faults import PARTITION
 from cqs.util.aio import run_concurrently
 from cqs.util.failures import isolate, report_progress

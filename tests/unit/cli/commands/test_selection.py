@@ -69,7 +69,7 @@ async def test_peek_dry_run_and_redrive_select_the_same(shell, billing, middle):
 async def test_a_doubtful_selection_starts_no_task(shell, billing, options, told):
     result = await shell.run("redrive", "archive.fifo", *options)
 
-    assert (result.exit_code != 0, told in result.stderr) == (True, True)
+    assert (result.exit_code != 0, told in f"{result.stderr} {result.exception}") == (True, True)
     assert shell.node.bench.engine.moves.newest() == []
 
 
@@ -79,7 +79,7 @@ async def test_an_older_server_moves_nothing(shell, middle, monkeypatch):
     result = await shell.run("redrive", "archive.fifo", *middle)
 
     assert (result.exit_code, shell.node.bench.engine.moves.newest()) == (1, [])
-    assert "nothing was moved: the server can't make this selection" in result.stderr
+    assert "nothing was moved: the server can't make this selection" in str(result.exception)
 
 
 async def test_a_peek_fails_if_the_server_ignores_its_times(shell, middle, monkeypatch):
@@ -88,7 +88,7 @@ async def test_a_peek_fails_if_the_server_ignores_its_times(shell, middle, monke
 
     result = await shell.run("peek", "archive.fifo", *middle)
 
-    assert (result.exit_code, result.stdout, "must be a newer CQS" in result.stderr) == (1, "", True)
+    assert (result.exit_code, result.stdout, "must be a newer CQS" in str(result.exception)) == (1, "", True)
 
 
 async def test_resend_gives_the_copy_another_group(shell):

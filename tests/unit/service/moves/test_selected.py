@@ -26,7 +26,7 @@ both_types = pytest.mark.parametrize("name", ["billing", "billing.fifo"])
 
 @pytest.fixture
 async def bench():
-    return await make_bench(tuning=Tuning(window_size=20))
+    return await make_bench(tuning=Tuning(window_size=20), body_budget_bytes=0)
 
 
 async def start(bench, archive, rate=0, **conditions):

@@ -1,0 +1,17 @@
+"""A stored move task keeps every condition of its scope. Without one of them, it would move too much."""
+
+from pathlib import Path
+
+from cqs.model.message_filter import Filter
+from cqs.store.definitions import Definitions
+from cqs.store.interface import MoveScope, MoveTask
+
+
+def test_the_first_format_of_a_scope_is_read():
+    task = Definitions(MoveTask).one((Path(__file__).parent / "move_scopes/1.json").read_text())
+
+    wanted = Filter(
+        text="order", message_id="m", group="g", tenant="t", attribute="k", attribute_value="v", source="billing",
+        since_ms=1, until_ms=2,
+    )  # fmt: skip
+    assert task.scope == MoveScope(wanted, "6887e835-a400-8000-8000-417ff82c5523", 27)
