@@ -14,7 +14,7 @@ from cqs.auth.topics import attach_subscriber
 from cqs.errors import InvalidParameter, NotFound
 from cqs.model.action_table import AWS_ACTIONS, UNRESTRICTED, Action, list_needed
 from cqs.service.topics import rules, subscriptions, topics
-from cqs.shapes import move_tasks, peers, queues, transfer
+from cqs.shapes import extensions, move_tasks, peers, queues, transfer
 from cqs.shapes.shape import Shape
 from cqs.shapes.topics import CreateTopicInput, SubscribeInput
 
@@ -22,6 +22,7 @@ _CHECKED_BY_ACTION = (
     queues.CreateQueueRequest,
     queues.GetQueueUrlRequest,
     move_tasks.StartMessageMoveTaskRequest,
+    extensions.RedriveMessagesRequest,
     move_tasks.CancelMessageMoveTaskRequest,
     move_tasks.ListMessageMoveTasksRequest,
     peers.DescribeQueueRequest,

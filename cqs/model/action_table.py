@@ -111,7 +111,7 @@ PopMessages         ReceiveMessage+DeleteMessage queue        operator      yes 
 PeekMessages        own+ReceiveMessage           queue        read_only     yes   page   read    no     always   none  none  ReceiveMessage
 GetMessage          own+ReceiveMessage           queue        read_only     yes   page   read    no     always   none  none  ReceiveMessage
 ResendMessage       own+ReceiveMessage           queue        operator      yes   page   partial no     never    none  none  ReceiveMessage
-RedriveMessages     StartMessageMoveTask         queue        operator      no    page   logged  no     commands none  none  StartMessageMoveTask
+RedriveMessages     own+StartMessageMoveTask     queue        operator      no    page   logged  no     commands none  none  StartMessageMoveTask
 ChangeMessages      own                          queue        operator      no    page   logged  no     never    none  none  ReceiveMessage
 ImportMessages      own                          queue        operator      no    size   partial no     never    none  none  SendMessage
 ContinueImport      ImportMessages               queue        operator      no    size   partial no     always   none  none  SendMessage

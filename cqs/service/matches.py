@@ -19,8 +19,9 @@ from cqs.model import ids
 from cqs.model.message import Message
 from cqs.model.message_filter import EVERYTHING, Filter
 from cqs.model.queue import Queue
+from cqs.service import peek
 from cqs.service.engine import Engine
-from cqs.service.peek import COUNT_MAX, PAGE_BYTES_MAX, SCAN_DEFAULT, Peeked, list_entries, load
+from cqs.service.peek import COUNT_MAX, SCAN_DEFAULT, Peeked, list_entries, load
 from cqs.store.interface import READ_AT_ONCE
 
 PAGES_MAX, BYTES_MAX, COUNT_S_MAX = 200, 32_000_000, 3.0
@@ -71,7 +72,7 @@ async def scan(
         for part in batched(listed.messages, READ_AT_ONCE, strict=False):
             loaded = await load(engine, queue, [(one.entry, one.shard) for one in part])
             for one in part:
-                if scanned == COUNT_MAX or size >= PAGE_BYTES_MAX:
+                if scanned == COUNT_MAX or size >= peek.PAGE_BYTES_MAX:
                     yield Page(found, scanned, size, held)
                     found, scanned, size, held = [], 0, 0, 0
                 if (peeked := loaded.get(one.address)) is None:

@@ -15,6 +15,7 @@ from cqs.model.action_table import ACTIONS
 from cqs.model.identity import Mode, Role
 from cqs.model.topic import TopicName
 from cqs.service.engine import Tuning
+from cqs.service.moves import runner as move_runner
 from cqs.service.topics import topics
 from cqs.service.topics.recovery import Recovery, Redriven
 from cqs.telemetry.changes.log import ChangeQuery
@@ -96,6 +97,8 @@ async def change_queues(root):
     await root.twice("sqs", "ChangeMessages", sent[0], QueueUrl=URL, MessageIds=sent, Change="delete")
     task = await root.sqs("StartMessageMoveTask", f"{DEAD_ARN} all to their sources", SourceArn=DEAD_ARN)
     await root.sqs("CancelMessageMoveTask", f"{DEAD_ARN} cancelled", **task)
+    await move_runner.step(root.world.bench.engine, task["TaskHandle"])
+    await root.sqs("RedriveMessages", f"{DEAD_ARN} a selection to their sources", SourceArn=DEAD_ARN, ContainsText="x")
     await root.sqs("PurgeQueue", f"{ARN} purged", QueueUrl=URL)
     await root.sqs("DeleteQueue", ":pool deleted", QueueUrl=POOL)
 

@@ -180,3 +180,18 @@ async def test_a_replay_needs_the_right_to_send_to_the_queues_that_it_selects(be
 
     assert tasks.list_permissions(bench.engine, archive, "")[2:] == [("SendMessage", billing), ("SendMessage", other)]
     assert tasks.list_permissions(bench.engine, archive, "", "other")[2:] == [("SendMessage", other)]
+
+
+@both_types
+async def test_the_shards_of_an_archive_are_replayed_in_one_order(bench, name):
+    archive = await bench.create(name.replace("billing", "archive"), {"cqs:shards": "3"})
+    billing = await bench.create(name, {"cqs:archive": archive.name})
+    bodies = [f"{group}{n}" for n in range(2) for group in "abcdef"]
+    for body in bodies:
+        await put_away(bench, billing, archive, body)
+    assert len(archive.list_readable()) == 3
+
+    await start(bench, archive)
+    await carry_out(bench)
+
+    assert (await list_bodies(bench, billing), newest(bench, archive).moved) == (bodies, len(bodies))
