@@ -18,6 +18,7 @@ from cqs.service.moves.selected import Selected
 from cqs.store.interface import Move, MoveStatus, MoveTask
 from tests.support.archives import MINUTE_MS, archive_all, list_bodies, make_archived, put_away
 from tests.support.engine import make_bench
+from tests.support.shards import HIGH_THROUGHPUT
 from tests.support.waiting import yield_until
 from tests.unit.service.moves.dead_letters import carry_out, newest, running
 
@@ -184,7 +185,8 @@ async def test_a_replay_needs_the_right_to_send_to_the_queues_that_it_selects(be
 
 @both_types
 async def test_the_shards_of_an_archive_are_replayed_in_one_order(bench, name):
-    archive = await bench.create(name.replace("billing", "archive"), {"cqs:shards": "3"})
+    settings = HIGH_THROUGHPUT if name.endswith(".fifo") else {}
+    archive = await bench.create(name.replace("billing", "archive"), {"cqs:shards": "3"}, **settings)
     billing = await bench.create(name, {"cqs:archive": archive.name})
     bodies = [f"{group}{n}" for n in range(2) for group in "abcdef"]
     for body in bodies:
