@@ -46,7 +46,7 @@ from cqs.service.engine import Engine
 from cqs.service.pools import rules as pool_rules
 from cqs.service.queues import draw_uid
 from cqs.store.global_store import GlobalStore, QueueChange
-from cqs.store.interface import READ_AT_ONCE, Move
+from cqs.store.interface import READ_AT_ONCE, Move, Stored
 from cqs.telemetry.audit.faults import PARTITION
 from cqs.util.aio import run_concurrently
 from cqs.util.failures import isolate, report_progress
@@ -212,7 +212,7 @@ class _Name:
                 report_progress()
         return count
 
-    async def _scan(self, orphan: Queue, start: int) -> AsyncIterator[Batch]:
+    async def _scan(self, orphan: Queue, start: int) -> AsyncIterator[Batch[Stored]]:
         async for page in self.store.scan(orphan, start):
             report_progress()
             yield Batch(page, page[-1].address + 1)
