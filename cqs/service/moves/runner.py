@@ -216,7 +216,11 @@ async def _move_selected(
             pending = {one.message.address: one.message for one in run}
             if _is_cancelling(engine, task):
                 break
-            if failure := await _move_part(engine, source.with_shard(number), task, list(pending.values()), pending):
+            try:
+                failure = await _move_part(engine, source.with_shard(number), task, list(pending.values()), pending)
+            except QueueFull as error:
+                failure = _explain_full(error)
+            if failure:
                 return MoveStatus.FAILED, failure
     return MoveStatus.RUNNING, ""
 
@@ -265,7 +269,7 @@ async def move_batch(engine: Engine, source: Queue, task: MoveTask, received: Se
                     break
                 failure = await _move_part(engine, source, task, messages, pending) or failure
     except QueueFull as error:
-        failure = f"OverLimit: {error} The messages that were not moved are still there."
+        failure = _explain_full(error)
     except CqsError:
         await transfer.release(source, pending.values())
         raise
@@ -276,6 +280,10 @@ async def move_batch(engine: Engine, source: Queue, task: MoveTask, received: Se
 def _is_cancelling(engine: Engine, task: MoveTask) -> bool:
     present = engine.moves.get(task.handle)
     return present is not None and present.status is MoveStatus.CANCELLING
+
+
+def _explain_full(error: QueueFull) -> str:
+    return f"OverLimit: {error} The messages that were not moved are still there."
 
 
 def _explain_damage(engine: Engine, source: Queue, pending: dict[int, Received], read: Sequence[Message]) -> str:
