@@ -28,6 +28,8 @@ RUN_ATTRIBUTE, SENDER_ATTRIBUTE, INDEX_ATTRIBUTE = "cqs.run", "cqs.sender", "cqs
 """Message attributes in which a sender states its run, its own name, and the index of the message among its own."""
 UNMATCHED, DUPLICATE = "unmatched", "duplicate"
 """Outcomes of a publish without copies: no subscription matched, or a FIFO topic knew its deduplication id."""
+ARCHIVED = "archived"
+"""The outcome of a move that a delete has made. That delete has its own event."""
 NOTHING_COUNTED_MS = 1
 """The `counted_ms` of a server whose census has not yet covered all queues."""
 STATED_MAX = 128
@@ -221,7 +223,7 @@ class Line(Head, frozen=True, gc=False, omit_defaults=True, kw_only=True):
     """A `cqs.model.topic.CopyOutcome`, UNMATCHED or DUPLICATE. If a queue took the copy, `queue` is that one and
     `address` the id that it answered with; otherwise `account` is the topic's, and `address` is `publish_id`. doubtful:
     what a read of the store has `Found` of the message at `at_ms`. queue_doubtful: the same of the queue in this
-    generation."""
+    generation. moved: ARCHIVED, or "" for any other move."""
     endpoint: str = ""
     reason: str = ""
     """The ARN of a subscribed queue that did not take the copy, and why. A webhook's host and id are always given."""

@@ -5,6 +5,7 @@ from msgspec.structs import replace
 from cqs.model.options.kinds import SWITCH
 from cqs.model.queue import Queue
 from cqs.service import queue_update, queues, tags
+from cqs.service.archive_rules import authorize_archive
 from cqs.service.encryption import report_queue
 from cqs.service.queue_attributes import to_attributes
 
@@ -28,6 +29,7 @@ async def act(context: RequestContext, form: Form) -> ActionResult:
     tags.check_new_tags(engine, queue.name, new)
     wanted = {key: value for key, value in queue.tags.items() if key not in gone} | new
     tags.check_tags(queue.name, wanted)
+    await authorize_archive(engine, queue.key, new, context.authorize)
     if gone or new:  # A tag that this queue can't have must be refused before the settings are saved.
         await queue_update.derive(
             engine, queue, replace(queue, settings=replace(queue.settings, **changes), tags=wanted)

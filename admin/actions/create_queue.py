@@ -2,6 +2,7 @@
 
 from cqs.model.queue import QueueName, Settings
 from cqs.service import queues
+from cqs.service.archive_rules import authorize_archive
 from cqs.service.encryption import report_settings
 from cqs.service.pools.rules import POOL_TAG
 from cqs.service.queue_rules import FIFO_SUFFIX
@@ -28,5 +29,6 @@ async def act(context: RequestContext, form: Form) -> ActionResult:
     wanted = read_settings(form, key, engine.tuning.region, is_fifo=is_fifo)
     changes = only_changes(report_settings(engine.tuning, Settings()), wanted) | ({"is_fifo": True} if is_fifo else {})
     tags = read_tags(form.text("tags")) | ({POOL_TAG: "true"} if form.is_on("is_pool") else {})
+    await authorize_archive(engine, key, tags, context.authorize)
     queue = await queues.create(engine, key, changes, tags)
     return ActionResult(f"Queue {queue.name} was created.", context.links.queue(queue))

@@ -11,6 +11,7 @@ import msgspec
 
 from cqs.errors import CqsError
 from cqs.model.queue import Queue, QueueName
+from cqs.service.archive_rules import authorize_archive
 from cqs.service.queues import put_back
 from cqs.telemetry.changes.notes import Change
 
@@ -36,6 +37,7 @@ class _Undoable(msgspec.Struct, frozen=True):
     queue: str = ""
     target: str = ""
     text: str = ""
+    tags: dict[str, str] = {}
 
 
 async def act(context: RequestContext, form: Form) -> ActionResult:
@@ -45,7 +47,7 @@ async def act(context: RequestContext, form: Form) -> ActionResult:
     pending = context.console.pending_changes.get(number)
     if pending is not None:
         undoable = _describe(pending)
-        _check(context, undoable)
+        await _check(context, undoable)
         text = _undo_text(pending) if await context.console.pending_changes.undo(pending) else ""
     else:
         undoable, text = await _undo_in_other_worker(context, str(number)) if number else (_Undoable(), "")
@@ -96,7 +98,8 @@ def offer(context: RequestContext, before: Queue, text: str, steps: int = 1) -> 
     if now is None or now.uid != before.uid or not steps or now.version != before.version + steps:
         return
     version = now.version
-    context.console.pending_changes.offer(text, before.key, lambda: put_back(engine, before, version))
+    tags = dict(before.tags.items() - now.tags.items())
+    context.console.pending_changes.offer(text, before.key, lambda: put_back(engine, before, version), tags)
 
 
 def listen(console: Console) -> None:
@@ -123,15 +126,16 @@ def _undo_text(pending: PendingChange) -> str:
 
 
 def _describe(pending: PendingChange) -> _Undoable:
-    return _Undoable(pending.account, pending.queue, pending.target, pending.text)
+    return _Undoable(pending.account, pending.queue, pending.target, pending.text, dict(pending.tags))
 
 
-def _check(context: RequestContext, undoable: _Undoable) -> None:
+async def _check(context: RequestContext, undoable: _Undoable) -> None:
     """Raises BadInput for a change of an account that the viewer may not see, AccessDenied."""
     if not context.viewer.sees(undoable.account):
         raise BadInput(_TOO_LATE)
     if undoable.queue:
-        context.queue_named(QueueName(undoable.account, undoable.queue), "SetQueueAttributes")
+        queue = context.queue_named(QueueName(undoable.account, undoable.queue), "SetQueueAttributes")
+        await authorize_archive(context.console.engine, queue.key, undoable.tags, context.authorize)
 
 
 async def _undo_in_other_worker(context: RequestContext, number: str) -> tuple[_Undoable, str]:
@@ -146,5 +150,5 @@ async def _undo_in_other_worker(context: RequestContext, number: str) -> tuple[_
     if not found:
         return _Undoable(), ""
     for undoable in found:
-        _check(context, undoable)
+        await _check(context, undoable)
     return found[0], "".join(text.decode() for text in (await workers.ask(_UNDO, number)).values())

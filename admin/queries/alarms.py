@@ -68,6 +68,7 @@ def find_alarms(context: RequestContext, problem: str, of_cluster: Sequence[Alar
         is_severe = any(alarm.level == DANGER for alarm in found)
         found = [Alarm(DANGER, -1e18, "The server has a problem: calls may be slow or fail.")] if is_severe else []
     found += _missing_dead_letter_queues(context)
+    found += _missing_archives(context, context.console.engine.registry.list_broken_archives(context.account))
     found += _early_expiries(context, context.console.engine.registry.of_account(context.account))
     held, now_ms = context.console.engine.metrics.depths.held(), context.now_ms
     in_flight_max = int(IN_FLIGHT_SHARE_MAX * context.console.engine.tuning.in_flight_max)
@@ -102,6 +103,7 @@ def find_queue_alarms(context: RequestContext, queue: Queue) -> list[Alarm]:
     depth = context.console.engine.metrics.depths.get(queue.uid)
     found = list(_stalls_and_losses(context, lambda name: name == queue.key))
     found += _failing_messages(context, lambda name: name == queue.key)
+    found += _missing_archives(context, [queue])
     found += _pauses(context, [queue])
     found += find_early_expiries(context, queue)
     if trend := find_trend(context.console.engine, queue):
@@ -133,7 +135,7 @@ def _pauses(context: RequestContext, queues: Sequence[Queue]) -> Iterator[Alarm]
         path, retention_ms = context.links.queue(queue), queue.settings.retention_ms
         age_ms = now_ms - (get_counts(context.console.engine, queue).oldest_ms or now_ms)
         left_ms = max(0, retention_ms - age_ms)
-        if age_ms > PAUSED_RETENTION_SHARE_MAX * retention_ms:
+        if age_ms > PAUSED_RETENTION_SHARE_MAX * retention_ms and not context.console.engine.registry.is_archive(queue.key):
             text = f"{queue.name} is still paused: its oldest message expires in {duration(left_ms)}."
             yield Alarm(DANGER if queue.is_paused(now_ms + left_ms) else WARNING, -1e14, text, path, "Resume it")
         else:
@@ -150,7 +152,7 @@ def _stalls_and_losses(context: RequestContext, is_wanted: Callable[[QueueName],
             text = f"{queue.name} is stalled: {text}, although it holds messages that could be delivered."
             yield Alarm(DANGER, -1e16, text, context.links.queue(queue), "Look")
     for uid, loss in context.console.recent_events.list_losses().items():
-        if loss.queue.name == WORKERS_QUEUE:
+        if loss.queue.name == WORKERS_QUEUE or engine.registry.is_archive(loss.queue):
             continue
         if is_wanted(loss.queue) and (queue := engine.registry.get(loss.queue)) and queue.uid == uid:
             lost = f"{counted(loss.messages, 'message')} reached the end of its retention period{here}"
@@ -239,6 +241,13 @@ def _missing_dead_letter_queues(context: RequestContext) -> Iterator[Alarm]:
     for queue in context.console.engine.registry.list_broken_redrives(context.account):
         text = f"{queue.name}: its dead-letter queue is gone, so failing messages are redelivered until they expire."
         yield Alarm(WARNING, -1.0, text, context.links.queue(queue, "settings"), "Choose another")
+
+
+def _missing_archives(context: RequestContext, queues: Sequence[Queue]) -> Iterator[Alarm]:
+    for queue in queues:
+        if (key := queue.archive_key) and not context.console.engine.registry.has(key):
+            text = f"{queue.name}: its archive {key.name} is gone, so deleted messages are not kept."
+            yield Alarm(DANGER, -1.0, text, context.links.queue(queue, "settings"), "Choose another")
 
 
 def find_early_expiries(context: RequestContext, queue: Queue) -> list[Alarm]:
@@ -342,7 +351,7 @@ def _queue_alarms(context: RequestContext, depth: Depth) -> Iterator[Alarm]:
     if not (counts.ready or counts.in_flight):
         return
     queue = context.console.engine.registry.get(depth.name)
-    if queue is None or queue.uid != depth.uid:
+    if queue is None or queue.uid != depth.uid or context.console.engine.registry.is_archive(depth.name):
         return
     age_ms = context.now_ms - counts.oldest_ms if counts.oldest_ms else 0
     if depth.is_dead_letter and counts.ready:

@@ -52,9 +52,11 @@ class Trend(msgspec.Struct, frozen=True):
 
 
 def find_trend(engine: Engine, queue: Queue) -> Trend | None:
-    """Returns the queue's trend, or None if it is empty, steady or paused, or has too few samples."""
+    """Returns the queue's trend, or None if it is empty, steady, paused or an archive, or has too few samples."""
     ring, now_ms = get_ring(engine, queue), engine.clock.now_ms()
     if ring is None or queue.is_paused(now_ms) or not get_counts(engine, queue).ready:
+        return None
+    if engine.registry.is_archive(queue.key):
         return None
     age_s = max(SAMPLE_S, (now_ms - queue.created_ms) // 1_000)  # A deleted queue leaves its ring to a namesake.
     (ready,) = ring.series([ring.fields.index("visible")], min(max(WINDOWS_S), age_s), now_ms // 1_000)

@@ -11,7 +11,7 @@ Held in this process's memory: a crash during the delay leaves everything as it 
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable, Mapping, Coroutine
 
 import structlog
 
@@ -44,6 +44,8 @@ class PendingChange:
         """The task that waits out the time for undoing, or None once that time is over."""
         self.queue = ""
         """The name of the queue whose settings can be restored, or "" for a delayed change."""
+        self.tags: Mapping[str, str] = {}
+        """The tags that restoring would set."""
         self.restore: Callable[[], Awaitable[object]] | None = None
         self.dropped: Callable[[], Awaitable[object]] | None = None
         """Called if the server stops before the change is made."""
@@ -106,7 +108,9 @@ class PendingChanges:
         self._start(pending, self._run(pending, work))
         return pending
 
-    def offer(self, text: str, queue: QueueName, restore: Callable[[], Awaitable[object]]) -> None:
+    def offer(
+        self, text: str, queue: QueueName, restore: Callable[[], Awaitable[object]], tags: Mapping[str, str] = {}
+    ) -> None:
         """Offers to undo a change of the queue for a while; replaces an earlier offer for that queue. Beyond
         OFFERS_MAX, the oldest offer is dropped."""
         if not self.is_on:
@@ -119,6 +123,7 @@ class PendingChanges:
             self._forget(offers[0])
         pending = self._add(text, queue.account, RESTORE_WINDOW_MS)
         pending.queue, pending.restore, pending.target = queue.name, restore, f"{queue.account}/{queue.name}"
+        pending.tags = tags
         self._start(pending, self._expire(pending))
 
     async def undo(self, pending: PendingChange) -> bool:

@@ -129,6 +129,9 @@ class RecentEvents(NullListener):
         arrived = tuple([message.address for _, message in messages])
         self._add(EventName.MOVED, target, arrived, who=source.name)
 
+    def archived(self, source: Queue, target: Queue, messages: Sequence[tuple[int, Message]]) -> None:
+        self.moved(source, target, messages)
+
     def history(self, queue: Queue, address: int) -> list[Event]:
         """Returns the last steps of a message in this queue, oldest first, as far as the ring has them."""
         found = [

@@ -78,6 +78,8 @@ async def show(context: RequestContext) -> web.StreamResponse:
         names=await context.names(),
         waiting=engine.waiters.count(queue.uid),
         sources=engine.registry.sources(queue, "", SOURCES_MAX),
+        archive=queue.archive_key and engine.registry.get(queue.archive_key),
+        archive_sources=engine.registry.list_archive_sources(queue)[:SOURCES_MAX],
         topics=(await list_feeding(context, queue))[:SOURCES_MAX],
         snippets=_snippets(context, queue),
     )

@@ -1,6 +1,5 @@
 """Confirmation before a redrive: how many dead letters it will move, where to, and which will stay."""
 
-import sys
 from collections.abc import Iterable
 
 from aiohttp import web
@@ -66,9 +65,7 @@ def list_targets(context: RequestContext, queue: Queue, target: Queue | None, so
     """Returns the queues to which a redrive may send: its target, or else those whose dead letters it selects."""
     if target is not None:
         return [target]
-    return [
-        one for one in context.console.engine.registry.sources(queue, "", sys.maxsize) if source in (None, one.name)
-    ]
+    return [one for one in context.console.engine.registry.list_origins(queue) if source in (None, one.name)]
 
 
 def describe_pauses(context: RequestContext, queue: Queue | None, targets: Iterable[Queue | None]) -> list[str]:

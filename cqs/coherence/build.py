@@ -16,6 +16,7 @@ from cqs.coherence.loading.deadlines import Deadlines
 from cqs.coherence.loading.fill import Filler
 from cqs.coherence.loading.loader import Loader
 from cqs.coherence.loading.top_up import TopUps
+from cqs.coherence.paths.archive import Archive
 from cqs.coherence.paths.dead_letters import DeadLetters
 from cqs.coherence.paths.fifo_path import FifoPath
 from cqs.coherence.paths.lease_path import LeasePath
@@ -306,6 +307,15 @@ class Coherence:
             filler=filler,
             updates=updates,
             idle=idle,
+        )
+        self.archive = Archive(
+            shared,
+            entries=entries,
+            registry_sync=registry_sync,
+            transfer=self.transfer,
+            updates=updates,
+            write_path=self.write_path,
+            read_pool_sequence=read_pool_sequence,
         )
         self.dead_letters = DeadLetters(
             shared,

@@ -32,8 +32,8 @@ _NONE: Mapping[str, Queue] = {}
 
 
 class Registry:
-    """Indexes queues by name, by uid, in order of their names, and by their dead-letter queue. The keys are the queues'
-    own fields, so that a queue costs only its slots."""
+    """Indexes queues by name, by uid, in order of their names, and by their dead-letter queue and archive. The keys
+    are the queues' own fields, so that a queue costs only its slots."""
 
     def __init__(self) -> None:
         self._by_account: dict[str, dict[str, Queue]] = {}
@@ -43,6 +43,7 @@ class Registry:
         self._with_layout: dict[int, None] = {}
         self._names: dict[str, list[str]] = {}
         self._sources: dict[QueueName, list[str]] = {}
+        self._archive_sources: dict[QueueName, list[str]] = {}
         self._discarded: OrderedDict[int, int] = OrderedDict()
         self.discard_count = 0
 
@@ -133,9 +134,8 @@ class Registry:
         if queue.layout is not None:
             self._with_layout[queue.uid] = None
             self._shards |= {derive_uid(queue.uid, k): (queue.uid, k) for k in range(1, queue.layout.extent)}
-        target = _target_of(queue)
-        if target is not None:
-            insort(self._sources.setdefault(target, []), queue.name)
+        for index, target in self._list_links(queue):
+            insort(index.setdefault(target, []), queue.name)
 
     def discard(self, queue: Queue) -> None:
         """Removes the queue if the one of that name has this uid, and keeps it from coming back."""
@@ -183,9 +183,31 @@ class Registry:
         start = bisect_right(names, after)
         return [self._by_account[target.account][name] for name in names[start : start + limit]]
 
+    def list_archive_sources(self, archive: Queue) -> list[Queue]:
+        """Returns the queues whose deleted messages `archive` keeps, in order."""
+        return [self._by_account[archive.account][name] for name in self._archive_sources.get(archive.key, ())]
+
+    def list_origins(self, queue: Queue) -> list[Queue]:
+        """Returns the queues to which a redrive returns this one's messages: those that have it as their dead-letter
+        queue or their archive."""
+        names = {*self._sources.get(queue.key, ()), *self._archive_sources.get(queue.key, ())}
+        return [self._by_account[queue.account][name] for name in sorted(names)]
+
+    def is_archive(self, key: QueueName) -> bool:
+        """Returns whether the queue is an archive, whose messages nobody is meant to receive. One that also gets dead
+        letters does not count, since those need attention."""
+        return key in self._archive_sources and key not in self._sources
+
+    def list_broken_archives(self, account: str) -> list[Queue]:
+        """Returns queues of the account whose archive does not exist."""
+        return self._list_broken(self._archive_sources, account)
+
     def list_broken_redrives(self, account: str) -> list[Queue]:
         """Returns queues of the account whose dead-letter queue does not exist."""
-        gone = [names for key, names in self._sources.items() if key.account == account and not self.has(key)]
+        return self._list_broken(self._sources, account)
+
+    def _list_broken(self, index: Mapping[QueueName, list[str]], account: str) -> list[Queue]:
+        gone = [names for key, names in index.items() if key.account == account and not self.has(key)]
         return [self._by_account[account][name] for names in gone for name in names]
 
     def _forget_shards(self, queue: Queue) -> None:
@@ -195,13 +217,16 @@ class Registry:
                 del self._shards[derive_uid(queue.uid, number)]
 
     def _forget_source(self, queue: Queue) -> None:
-        target = _target_of(queue)
-        if target is None:
-            return
-        names = self._sources[target]
-        names.pop(bisect_left(names, queue.name))
-        if not names:
-            del self._sources[target]
+        for index, target in self._list_links(queue):
+            names = index[target]
+            names.pop(bisect_left(names, queue.name))
+            if not names:
+                del index[target]
+
+    def _list_links(self, queue: Queue) -> list[tuple[dict[QueueName, list[str]], QueueName]]:
+        """Returns each queue that this one moves messages to, with the index of such queues' sources."""
+        links = (self._sources, _target_of(queue)), (self._archive_sources, queue.archive_key)
+        return [(index, target) for index, target in links if target is not None]
 
 
 def _target_of(queue: Queue) -> QueueName | None:

@@ -197,6 +197,11 @@ class Queue(msgspec.Struct, frozen=True, kw_only=True, gc=False):
         return self.tags.get(EXPIRED_TAG) == DEAD_LETTER
 
     @property
+    def archive_key(self) -> QueueName | None:
+        """The name of the queue that keeps its deleted messages, if it has one."""
+        return QueueName(self.account, self.flow.archive) if self.flow and self.flow.archive else None
+
+    @property
     def arn(self) -> str:
         return f"arn:aws:sqs:{self.region}:{self.account}:{self.name}"
 

@@ -301,6 +301,7 @@ def depth_of(engine: Engine, queue: Queue, shards: Sequence[Counts]) -> Depth:
         shards=tuple(shards),
         retention_ms=queue.settings.retention_ms,
         is_dead_letter=bool(engine.registry.sources(queue, "", 1)),
+        is_archive=engine.registry.is_archive(queue.key),
         is_pool=queue.pool is not None,
         paused_tenants=sum(bool(own.is_paused) for own in queue.pool.tenants.values()) if queue.pool else 0,
     )

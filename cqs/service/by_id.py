@@ -93,8 +93,8 @@ async def resend(
 
 
 async def discard(engine: Engine, queue: Queue, address: int) -> None:
-    """Deletes the message in any state, without a receipt handle; `queue` stands for its shard. Idempotent. Raises
-    StoreUnavailable, OutcomeUnknown."""
+    """Deletes the message in any state, without a receipt handle, and archives nothing; `queue` stands for its shard.
+    Idempotent. Raises StoreUnavailable, OutcomeUnknown."""
     await engine.coherence.write_path.delete(queue, [address])
 
 
@@ -207,7 +207,7 @@ async def _discard_damaged(engine: Engine, queue: Queue, message_id: str) -> boo
 
 async def _change_one(engine: Engine, queue: Queue, found: Peeked, what: Change, sender_id: str, hide_ms: int) -> None:
     if what is Change.DELETE:
-        await discard(engine, queue.with_shard(found.shard), found.message.address)
+        await engine.coherence.archive.delete(queue.with_shard(found.shard), [found.message.address])
     elif what is Change.HASTEN:
         await _hasten(engine, queue, found, sender_id)
     else:

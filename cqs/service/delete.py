@@ -1,5 +1,5 @@
 """Implements DeleteMessage, which is acknowledged when no node can deliver the message any more. The handle of a pop (a
-receive that has already deleted its messages) does nothing.
+receive that has already deleted its messages) does nothing. A queue that has an archive moves the message there.
 
 On a standard queue any receipt handle of the message deletes it, even an old one (as on SQS). On a FIFO queue only the
 handle of the current lease may. The lease is first fenced, that is, extended, so that it can't expire and the message
@@ -18,7 +18,9 @@ from functools import partial
 from time import perf_counter_ns
 
 from cqs.cache.interface import Outcome, Ticket
+from cqs.coherence.paths.archive import Archive
 from cqs.coherence.paths.shard_router import call_by_shard
+from cqs.coherence.paths.write_path import WritePath
 from cqs.errors import (
     CqsError,
     ReceiptHandleExpired,
@@ -62,12 +64,13 @@ def find_part(engine: Engine, queue: Queue, handles: Sequence[str]) -> Part | No
 
 
 async def delete_all(engine: Engine, parts: Sequence[Part]) -> list[Errors | CqsError]:
-    """Deletes in one commit; several parts need a store and a cache of one node. Returns for each part the errors of
-    its handles, or the one that fails it as a whole. Raises StoreUnavailable, OutcomeUnknown."""
+    """Deletes in one commit, unless a queue has an archive; several parts need a store and a cache of one node. Returns
+    for each part the errors of its handles, or the one that fails it as a whole. Raises StoreUnavailable, OutcomeUnknown."""
     started_ns = perf_counter_ns()
     results: list[Errors | CqsError] = []
     writes: dict[int, tuple[Queue, list[int]]] = {}
     accepted: dict[int, dict[int, Receipt]] = {}
+    path: WritePath | Archive = engine.coherence.write_path
     for number, (queue, handles, receipts) in enumerate(parts):
         errors: Errors = [None] * len(handles)
         leased: dict[int, Receipt] = {}
@@ -89,9 +92,11 @@ async def delete_all(engine: Engine, parts: Sequence[Part]) -> list[Errors | Cqs
         if leased:
             writes[number] = queue, [one.address for one in leased.values()]
             accepted[number] = leased
+            if queue.flow is not None and queue.flow.archive:
+                path = engine.coherence.archive
     if not writes:
         return results
-    currents = await engine.coherence.write_path.delete_all(list(writes.values()))
+    currents = await path.delete_all(list(writes.values()))
     took_ns, now_ms = perf_counter_ns() - started_ns, engine.clock.now_ms()
     for number, current in zip(writes, currents, strict=True):
         queue, handles, receipts = parts[number]

@@ -126,7 +126,7 @@ def poll(
                 f"{queue.name} has single delivery, but this receive requires a lease. Use a queue without "
                 "single delivery."
             )
-        engine.coherence.pop_path.check_possible()
+        engine.coherence.pop_path.check_possible(queue)
         take = msgspec.structs.replace(
             take, visibility_ms=pop_path.LEASE_MS, receive_count_max=0, request_id="", invocations=()
         )

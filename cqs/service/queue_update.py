@@ -22,7 +22,7 @@ from cqs.events import Write
 from cqs.model.features import list_used
 from cqs.model.options.table import DELIVERY, PAUSED
 from cqs.model.queue import Queue
-from cqs.service import flow_update
+from cqs.service import archive_rules, flow_update
 from cqs.service.datacenters.change_log import write_logged
 from cqs.service.descriptions import describe_queue
 from cqs.service.engine import Engine
@@ -83,11 +83,17 @@ async def edit(engine: Engine, queue: Queue, change: Callable[[Queue], Queue]) -
     raise ServiceUnavailable
 
 
-async def derive(engine: Engine, before: Queue | None, after: Queue) -> Queue:
+async def derive(engine: Engine, before: Queue | None, after: Queue, *, is_merge: bool = False) -> Queue:
     """Returns `after` with the pause, delivery mode, flow controls, pool and shards that its tags ask for. `before` is
-    None for a new queue. Raises InvalidParameterValue, UnsupportedOperation, StoreUnavailable."""
+    None for a new queue. In a merge of data centres' changes, a new archive may be unknown here as yet. Raises
+    InvalidParameterValue, UnsupportedOperation, StoreUnavailable."""
     after = _derive_delivery(engine, before, _derive_pause(engine, before, after))
     after = flow_update.derive(engine, before, after)
+    archive_rules.check_delivery(after)
+    if after.is_single_delivery and not (before and before.is_single_delivery):
+        engine.coherence.pop_path.check_possible(after)
+    if not is_merge and after.archive_key != (before and before.archive_key):
+        await archive_rules.check_archive(engine, after)
     after = layout_update.derive(engine, before, pool_update.derive(engine, before, after))
     for feature in list_used(after):
         if before is None or feature not in list_used(before):
@@ -107,14 +113,10 @@ def _derive_pause(engine: Engine, before: Queue | None, after: Queue) -> Queue:
 
 
 def _derive_delivery(engine: Engine, before: Queue | None, after: Queue) -> Queue:
-    """Raises UnsupportedOperation if this deployment can't guarantee single delivery, in which a receive deletes its
-    messages before it returns them."""
+    """Switches single delivery, in which a receive deletes its messages before it returns them."""
     if engine.tuning.is_strict or after.tags.get(DELIVERY.name) == (before and before.tags.get(DELIVERY.name)):
         return after
-    is_single = DELIVERY.parse(after.tags) is not None
-    if is_single:
-        engine.coherence.pop_path.check_possible()
-    return msgspec.structs.replace(after, is_single_delivery=is_single)
+    return msgspec.structs.replace(after, is_single_delivery=DELIVERY.parse(after.tags) is not None)
 
 
 async def create(engine: Engine, queue: Queue) -> Queue:

@@ -70,6 +70,9 @@ class EventListener(Protocol):
         """Reports messages that a redrive policy or a move task has moved, each as its old address and the new
         message."""
 
+    def archived(self, source: Queue, target: Queue, messages: Sequence[tuple[int, Message]]) -> None:
+        """Reports that messages which were just reported as deleted have arrived in their archive, as `moved` does."""
+
     def purged(self, queue: Queue) -> None:
         """Reports that the messages of earlier generations of the queue are gone."""
 
@@ -145,6 +148,9 @@ class NullListener:
         pass
 
     def moved(self, source: Queue, target: Queue, messages: Sequence[tuple[int, Message]]) -> None:
+        pass
+
+    def archived(self, source: Queue, target: Queue, messages: Sequence[tuple[int, Message]]) -> None:
         pass
 
     def purged(self, queue: Queue) -> None:
@@ -236,6 +242,10 @@ class CompositeListener:
     def moved(self, source: Queue, target: Queue, messages: Sequence[tuple[int, Message]]) -> None:
         for listener in self._all:
             listener.moved(source, target, messages)
+
+    def archived(self, source: Queue, target: Queue, messages: Sequence[tuple[int, Message]]) -> None:
+        for listener in self._all:
+            listener.archived(source, target, messages)
 
     def purged(self, queue: Queue) -> None:
         for listener in self._all:

@@ -345,6 +345,7 @@ groups:
       - alert: CqsPauseForgotten
         expr: >-
           cqs_oldest_message_age_seconds > 0.5 * cqs_retention_seconds and on (account, queue) cqs_queue_paused == 1
+          unless on (account, queue) cqs_archive_queue == 1
         for: 0m
         labels:
           severity: warning
@@ -354,7 +355,7 @@ groups:
           runbook: docs/guides/alerts.md#cqspauseforgotten
       - alert: CqsOldestMessageNearRetention
         expr: >-
-          cqs_oldest_message_age_seconds > 0.8 * cqs_retention_seconds
+          cqs_oldest_message_age_seconds > 0.8 * cqs_retention_seconds unless on (account, queue) cqs_archive_queue == 1
         for: 5m
         labels:
           severity: critical
@@ -369,6 +370,7 @@ groups:
           or (cqs_messages_expired_total{queue!="cqs-workers"} > 0 unless cqs_messages_expired_total{queue!="cqs-workers"} == last_over_time(cqs_messages_expired_total{queue!="cqs-workers"}[1h] offset 15m))
           and on (job, instance, worker) last_over_time(cqs_build_info[1h] offset 15m)
           or cqs_messages_expired_total{queue!="cqs-workers"} > 0 and on (job, instance, worker) time() - cqs_counters_start_timestamp_seconds < 900)
+          unless on (account, queue) cqs_archive_queue == 1
         for: 0m
         labels:
           severity: warning
@@ -380,6 +382,7 @@ groups:
       - alert: CqsOldestMessageOld
         expr: >-
           cqs_oldest_message_age_seconds > 3600 unless on (account, queue) cqs_dead_letter_queue == 1
+          unless on (account, queue) cqs_archive_queue == 1
           unless on (account, queue) cqs_queue_paused == 1
           unless (cqs_messages_delayed > cqs_messages_visible and delta(cqs_oldest_message_age_seconds[10m]) < 0.9 * 600)
         for: 15m

@@ -33,6 +33,7 @@ from spark_jobs.journal.tables import Step
 _FIELDS_BY_FEATURE = {
     "has_fifo": ("is_fifo", "sequence", "call"),
     "has_doubts": ("intent", "outcome"),
+    "has_archived": ("outcome",),
     "has_pops": ("is_pop", "is_single_delivery"),
     "has_senders": ("run", "sender", "index"),
     "has_pool": ("is_pool",),
@@ -102,7 +103,8 @@ def _apply_rules(steps: DataFrame, survey: Survey, evidence: Evidence, stage: st
 
 def _choose_fields(features: set[str]) -> list[str]:
     """Lists the fields of a step that the rules need. The others are not shuffled, since each costs the JVM time."""
-    idle = {name for feature, names in _FIELDS_BY_FEATURE.items() if feature not in features for name in names}
+    idle = {name for names in _FIELDS_BY_FEATURE.values() for name in names}
+    idle -= {name for feature in features for name in _FIELDS_BY_FEATURE.get(feature, ())}
     return [name for name in Step._fields if name not in idle and name not in _UNUSED_FIELDS]
 
 

@@ -20,7 +20,7 @@ short, it follows it once it is seen, and the copy of a move also once its sourc
 
 Two ends leave no record, and make a message undecided too: Cassandra's own expiry after the longest retention period,
 and a purge with an unknown outcome on a server until 0.7. If the queues were drained, a message that nobody received is
-lost as well.
+lost as well, unless an archive keeps it. An archived message has ended by its delete, and its copy is a new message.
 
 A copy that was **discarded**, because another attempt at its send is stored too, counts as no message. The other copy
 is followed in its place, and is lost if it does not exist, or if each was discarded for the other.
@@ -211,7 +211,8 @@ def find_loss(history: History, evidence: Evidence) -> Iterator[Finding]:
             *(step.time_ms for step in history.sightings if step.time_ms <= gone_ms),
         ]
     )
-    is_waiting = message.is_followed and not message.deliveries
+    is_kept = history.queue.is_archive and not history.select(EventName.SENT)
+    is_waiting = message.is_followed and not message.deliveries and not is_kept
     is_overdue = is_waiting and evidence.is_drained and _is_due(history, evidence) and not message.is_passed
     is_gone = message.is_missing or (is_overdue and not evidence.has_store)
     if message.is_missing or evidence.is_drained or not evidence.is_live:

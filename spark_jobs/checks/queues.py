@@ -17,7 +17,7 @@ from spark_jobs.checks.evidence import LOGGED_LATE_MS, Evidence
 from spark_jobs.checks.window import is_within
 from spark_jobs.common.staging import aggregate
 from spark_jobs.journal.pruning import HELD_MS, RETENTION_MS
-from spark_jobs.journal.tables import BEGINS, CENSUS, IS_RECEIVE, IS_SOURCE_GONE, OTHER_COPY, QUEUE, event_in
+from spark_jobs.journal.tables import BEGINS, CENSUS, IS_ARCHIVED, IS_RECEIVE, IS_SOURCE_GONE, OTHER_COPY, QUEUE, event_in
 
 CALL_COUNTS = ("receives", "empty", "given_back")
 BEHIND = ("behind_ms", "behind_min_ms", "behind_max_ms")
@@ -33,6 +33,8 @@ class QueueFacts:
     asked_ms: int = 0
     """The time of its last receive."""
     has_pops: bool = False
+    is_archive: bool = False
+    """Whether deleted messages have arrived in it."""
     purges: list[tuple[int, int]] = field(default_factory=list)
     doubts: list[tuple[int, int]] = field(default_factory=list)
     """The generation and time of each purge, and of each purge or deletion with an unknown outcome."""
@@ -88,6 +90,7 @@ def summarize_queues(steps: DataFrame, evidence: Evidence) -> DataFrame:
         *("max(is_pop OR is_single_delivery) AS has_pops", "max(is_fifo) AS has_fifo", "max(is_pool) AS has_pool"),
         f"max({event_in(CENSUS)}) AS has_census",
         f"max({event_in(EventName.DOUBTFUL)}) AS has_doubts",
+        f"max({IS_ARCHIVED}) AS has_archived",
         f"max({IS_SOURCE_GONE}) AS has_unrecorded_moves",
         f"max({event_in(OTHER_COPY)}) AS has_other_copies",
         "max(run != '' OR sender != '' OR index >= 0) AS has_senders",
@@ -97,7 +100,8 @@ def summarize_queues(steps: DataFrame, evidence: Evidence) -> DataFrame:
 
 def gather_facts(queues: Iterable[dict[str, Any]], steps: Sequence[dict[str, Any]]) -> dict[int, QueueFacts]:
     """Returns the facts by uid, from the rows of `summarize_queues` and `merge_queue_steps`."""
-    facts = {row["uid"]: QueueFacts(row["account"], row["queue"], row["asked_ms"], row["has_pops"]) for row in queues}
+    read = itemgetter("account", "queue", "asked_ms", "has_pops", "has_archived")
+    facts = {row["uid"]: QueueFacts(*read(row)) for row in queues}
     settled = {(step["uid"], step["begun_ms"]) for step in steps if step["outcome"]}
     for step in sorted(steps, key=itemgetter("at_ms")):
         queue, at_ms = facts.setdefault(step["uid"], QueueFacts()), step["at_ms"]

@@ -10,7 +10,7 @@ import msgspec
 import pyarrow as pa
 from pyspark.sql import DataFrame
 
-from cqs.events import COLUMNS, EventName, Found, Line, Write
+from cqs.events import ARCHIVED, COLUMNS, EventName, Found, Line, Write
 from spark_jobs.common.staging import to_spark, union_all
 
 
@@ -115,6 +115,7 @@ def event_in(*names: EventName | str) -> str:
 IS_RECEIVE = event_in(*RECEIVES)
 IS_HIDE = event_in(EventName.HIDDEN)
 BEGINS = event_in(*SENDS)
+IS_ARCHIVED = f"outcome = '{ARCHIVED}'"
 IS_SOURCE_GONE = f"intent = '{Write.MOVE}' AND outcome = '{Found.ABSENT}'"
 TIME_MS = (
     f"CASE WHEN {IS_RECEIVE} THEN received_ms "
@@ -128,10 +129,12 @@ def select_steps(events: DataFrame) -> DataFrame:
     """Converts the events to STEPS, and adds a step for the arrival of each moved message in its new queue. Only later
     events tell whether that queue is a pool. The steps of a queue itself have no address. The step of a publish has the
     publish's id and topic in `message_id`, and the intent of a move has the copy's address there. The two events of
-    a discard have each other's. A record of missing messages becomes a step of each."""
+    a discard have each other's. A record of missing messages becomes a step of each. A move to an archive is
+    only an arrival, since its source ends by its delete."""
     renamed = {
         "event": f"if({event_in(EventName.MOVED)}, '{ARRIVED}', '{SOURCE_GONE}')",
-        **dict.fromkeys(("intent", "outcome"), "''"),
+        "intent": "''",
+        "outcome": f"if({IS_ARCHIVED}, outcome, '')",
         **{name: f"to_{name}" for name in ("address", "queue", "uid", "generation", "shard")},
         "is_fifo": "sequence > 0",
         **dict.fromkeys(("is_pool", "is_single_delivery"), "false"),
@@ -144,7 +147,7 @@ def select_steps(events: DataFrame) -> DataFrame:
         "message_id": f"""CASE WHEN {event_in(EventName.PUBLISHED)} THEN publish_id || ' to ' || topic
             WHEN intent = '{Write.MOVE}' THEN to_address WHEN other_copy != '' THEN other_copy ELSE message_id END""",
     }
-    others = events.where("uid != 0 AND missing = '' AND census = ''")
+    others = events.where(f"uid != 0 AND missing = '' AND census = '' AND NOT {IS_ARCHIVED}")
     steps = others.selectExpr(*[f"{own.get(name, name)} AS {name}" for name in Step._fields])
     return union_all(steps, arrivals, _select_records(events))
 

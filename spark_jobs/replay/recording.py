@@ -30,7 +30,7 @@ from spark_jobs.common.staging import aggregate, collect_all, materialize, union
 from spark_jobs.journal.integrity import Gap, GapKind
 from spark_jobs.journal.pruning import TimeRange
 from spark_jobs.journal.reader import Journal, read_journal
-from spark_jobs.journal.tables import IS_RECEIVE, TIME_MS, event_in, sent_at_ms
+from spark_jobs.journal.tables import IS_ARCHIVED, IS_RECEIVE, TIME_MS, event_in, sent_at_ms
 from spark_jobs.replay import recorded_consumers
 from spark_jobs.replay.plan import STEP_ACTIONS, Plan, QueuePlan, TopicPlan
 
@@ -101,6 +101,7 @@ def read_recording(
     files. Raises NoJournal, which names `source`, if nothing was sent."""
     is_within = F.col("at_ms").between(part.since_ms, part.until_ms)
     events = journal.events.where(is_within & part.matches("queue") & ~F.col("account").isin(*INTERNAL_ACCOUNTS))
+    events = events.where(f"NOT {IS_ARCHIVED}")  # Its delete is repeated.
     events = materialize(events.withColumn("queue", F.expr("concat(account, '/', queue)")), f"{stage}/events")
     if events.where(event_in(EventName.SENT)).isEmpty():
         chosen = "" if part == Selection() else " in the chosen time and queues"

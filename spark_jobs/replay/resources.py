@@ -6,8 +6,11 @@ import math
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 
+from msgspec.structs import replace
+
 from cqs.client import CallFailed
 from cqs.model.limits import DELAY_S_MAX, MESSAGE_SIZE_MAX, RETENTION_S_MAX, RETENTION_S_MIN
+from cqs.model.options.table import ARCHIVE
 from cqs.util.plural import counted
 from spark_jobs.replay.client import Client
 from spark_jobs.replay.plan import SEND_ACTIONS, STEP_ACTIONS, Plan, QueuePlan, list_names, scale_lease_s, scale_s
@@ -32,6 +35,8 @@ def create_resources(client: Client, plan: Plan, run: str, speed: float) -> None
     for name, queue in plan.queues.items():
         if queue.dead_letter_queue:
             plan.queues[queue.dead_letter_queue].sources |= {queue.number}
+        if ARCHIVE.name in queue.definition.tags:
+            _create_archive(client, queue, run)
         for what in _configure(client, plan, queue, speed):
             refused[what].add(name)
     for what, names in refused.items():
@@ -42,6 +47,13 @@ def create_resources(client: Client, plan: Plan, run: str, speed: float) -> None
     labels = list_names(plan)
     for queue in plan.queues.values():
         queue.label = labels[queue.name]
+
+
+def _create_archive(client: Client, queue: QueuePlan, run: str) -> None:
+    """Gives the queue an archive of this run, in place of the recorded one, which may be in use on the target."""
+    name = f"{run}-a{queue.number}{'.fifo' * queue.is_fifo}"
+    client.create_queue(name, 30)
+    queue.definition = replace(queue.definition, tags=queue.definition.tags | {ARCHIVE.name: name})
 
 
 def _configure(client: Client, plan: Plan, queue: QueuePlan, speed: float) -> list[str]:

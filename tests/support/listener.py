@@ -86,6 +86,9 @@ class RecordingListener:
         self.moves.append((source.name, target.name, tuple(messages)))
         self._record("moved", source, [old_address for old_address, _ in messages])
 
+    def archived(self, source: Queue, target: Queue, messages: Sequence[tuple[int, Message]]) -> None:
+        self._record("archived", target, [message.address for _, message in messages])
+
     def purged(self, queue: Queue) -> None:
         self._record("purged", queue, [])
 

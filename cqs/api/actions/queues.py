@@ -15,6 +15,7 @@ from cqs.model.options.table import ATTRIBUTES, FIFO_SWITCHES
 from cqs.model.queue import Queue, QueueName, Redrive
 from cqs.service import counts as counting
 from cqs.service import queues
+from cqs.service.archive_rules import authorize_archive
 from cqs.service.encryption import report_queue
 from cqs.service.queue_rules import FIFO_SUFFIX
 from cqs.shapes.queues import (
@@ -47,7 +48,9 @@ async def create_queue(context: Context, request: CreateQueueRequest) -> CreateQ
         await _authorize_changes(context, planned, changes)
     if changes.get("is_sse_managed") and context.access.mode is not Mode.OPEN:
         await _authorize_encrypting(context, key)
-    queue = await queues.create(context.engine, key, changes, request.tags or {}, context.read_region())
+    tags = request.tags or {}
+    await authorize_archive(context.engine, key, tags, context.authorize)
+    queue = await queues.create(context.engine, key, changes, tags, context.read_region())
     return CreateQueueResult(queue_url=context.queue_url(queue))
 
 

@@ -7,6 +7,7 @@ from cqs.errors import AccessDenied, MissingParameter
 from cqs.model.options.tag_names import PREFIX
 from cqs.model.queue import Queue
 from cqs.service import tags
+from cqs.service.archive_rules import authorize_archive
 from cqs.shapes.tags import ListQueueTagsRequest, ListQueueTagsResult, TagQueueRequest, UntagQueueRequest
 
 
@@ -15,6 +16,7 @@ async def tag_queue(context: Context, request: TagQueueRequest) -> None:
     if not request.tags:
         raise MissingParameter.named("Tags")
     authorize_tags(context, queue, request.tags)
+    await authorize_archive(context.engine, queue.key, request.tags, context.authorize)
     await tags.tag(context.engine, queue, request.tags)
 
 

@@ -27,14 +27,17 @@ _TO_ALLOW = {
 
 
 def check_queues(queues: Sequence[Queue]) -> Iterator[Finding]:
-    """Yields a warning for each dead-letter queue that is missing or expires its messages early, and each tag that
-    looks like one of ours and has no effect."""
+    """Yields a warning for each dead-letter queue that is missing or expires its messages early, each missing
+    archive, and each tag that looks like one of ours and has no effect."""
     names = {queue.key for queue in queues}
     for queue in queues:
         part, redrive = f"queue {queue.arn}", queue.settings.redrive
         if redrive is not None and name_of_arn(redrive.target_arn) not in names:
             text = f"its dead-letter queue {redrive.target_arn} does not exist, so failed messages are delivered again"
             yield warning(part, text, "create that queue, or change the RedrivePolicy")
+        if queue.archive_key and queue.archive_key not in names:
+            text = f"its archive {queue.archive_key.name} does not exist, so deleted messages are not kept"
+            yield warning(part, text, "create that queue, or change the tag cqs:archive")
         for text in describe_unused_tags(queue.name, queue.tags):
             yield warning(part, text, "remove it with `cqs set --untag`")
     for queue, found in list_early_expiries(queues):

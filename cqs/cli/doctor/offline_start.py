@@ -10,6 +10,7 @@ from cqs.cli.doctor.start_checks import try_declared, try_tracing
 from cqs.config import Config, Loaded
 from cqs.errors import CqsError
 from cqs.model.identity import Identities
+from cqs.model.options.table import ARCHIVE
 from cqs.model.queue import Queue, Settings
 from cqs.server.runtime import backends, declared_users, identities, sockets, wiring
 from cqs.server.runtime.supervisor import check_workers
@@ -73,6 +74,7 @@ def _list_named(loaded: Loaded[Config]) -> Iterator[tuple[str, str | None, str]]
     region = str(loaded.config.behaviour.region)
     attributes = [queue.attributes for queue in loaded.queues]
     yield from ((queue.account, queue.dead_letter, region) for queue in loaded.queues)
+    yield from ((queue.account, ARCHIVE.find(queue.tags), region) for queue in loaded.queues)
     for topic in loaded.topics:
         for subscription in topic.subscriptions:
             attributes.append(subscription.attributes)

@@ -36,6 +36,7 @@ from cqs.cli.transfer.topic_calls import Listed, describe_topic, is_without_topi
 from cqs.client import CallFailed, Client
 from cqs.client.pauses import ask_for_pauses, list_told_pauses
 from cqs.errors import CqsError
+from cqs.model.options.table import ARCHIVE
 from cqs.model.topic import EMAIL_PROTOCOLS, WEBHOOK_PROTOCOLS, is_masked, redact_url
 from cqs.util.plural import counted
 from cqs.util.text import BYTES_MAX
@@ -132,11 +133,12 @@ class Exporter:
         return self.client.list_queues()
 
     def _list_messages(self, plan: ExportPlan) -> Iterator[MessageLine | CopyLine]:
-        """Yields the messages of all queues, and then the undelivered copies. Dead-letter queues come after their
-        sources, so a message that moves there meanwhile is in one of them."""
+        """Yields the messages of all queues, and then the undelivered copies. Dead-letter queues and archives come
+        after their sources, so a message that moves there meanwhile is in one of them."""
         attributes = (queue.attributes.get("RedrivePolicy", "{}") for queue in plan.queues.values())
         dead = {json.loads(policy).get("deadLetterTargetArn") for policy in attributes}
-        for url, queue in sorted(plan.queues.items(), key=lambda item: item[1].arn in dead):
+        archives = {ARCHIVE.find(queue.tags) for queue in plan.queues.values()}
+        for url, queue in sorted(plan.queues.items(), key=lambda item: (item[1].name in archives, item[1].arn in dead)):
             for message in self._build_lister(f"queue {queue.name}").list_queue(url):
                 yield MessageLine(queue.name, to_exported(message, is_pool=queue.is_pool))
         for arn, (topic, endpoint) in plan.undelivered.items():

@@ -1,8 +1,8 @@
 """Creates the queues of an export, in the caller's account and region.
 
-Attributes that name queues are set once all queues exist, so their order does not matter. A RedriveAllowPolicy comes
-last: it may have been narrowed after a queue began to use that dead-letter queue. Until then a queue has the tag
-UNFINISHED, by which the repeat of an interrupted import tells it from one that was there before.
+Archives, and attributes that name queues, are set once all queues exist, so their order does not matter. A
+RedriveAllowPolicy comes last: it may have been narrowed after a queue began to use that dead-letter queue. Until then a
+queue has the tag UNFINISHED, by which the repeat of an interrupted import tells it from one that was there before.
 """
 
 import json
@@ -22,7 +22,7 @@ from cqs.client.pauses import find_end_ms, list_tagged_pauses, read_pauses
 from cqs.errors import CqsError
 from cqs.model.limits import RETENTION_S_MAX, TAGS_MAX
 from cqs.model.options.pause_end import describe_pause
-from cqs.model.options.table import PAUSED
+from cqs.model.options.table import ARCHIVE, PAUSED
 from cqs.model.options.tag_names import UNFINISHED
 
 _LINKS = ("RedrivePolicy", "Policy", "RedriveAllowPolicy")
@@ -61,6 +61,10 @@ def create_queues(client: Client, lines: Mapping[int, QueueLine], warn: Notify) 
         with blaming(number):
             targets[line.name] = _create(client, number, line)
             _carry_pause(client, targets[line.name], warn)
+    for target in targets.values():
+        if target.is_new and (archive := ARCHIVE.find(target.line.tags)):
+            with blaming(target.number):
+                _link_archive(client, target, archive, warn)
     for name in _LINKS:
         for target in targets.values():
             if target.is_new and target.line.attributes.get(name):
@@ -115,7 +119,11 @@ def _create(client: Client, number: int, line: QueueLine) -> Target:
     is_new = url is None
     if url is None:
         plain = {name: value for name, value in line.attributes.items() if name not in _LINKS}
-        tags = mark_unfinished(line.tags, has_more_steps=bool(line.tenants or line.pause) or plain != line.attributes)
+        archive = ARCHIVE.find(line.tags)
+        has_more_steps = bool(line.tenants or line.pause or archive) or plain != line.attributes
+        tags = mark_unfinished(line.tags, has_more_steps=has_more_steps)
+        if archive:
+            del tags[ARCHIVE.name]
         url = client.call("CreateQueue", QueueName=line.name, Attributes=plain, tags=tags or None)["QueueUrl"]
     else:
         tags = client.call("ListQueueTags", QueueUrl=url).get("Tags", {})
@@ -159,6 +167,14 @@ def _link(client: Client, target: Target, name: str, text: str, warn: Notify) ->
         warn(f"{target.line.name} gets no RedrivePolicy: there is no queue {dead.rpartition(':')[2]}")
     else:
         client.call("SetQueueAttributes", QueueUrl=target.url, Attributes={name: text})
+
+
+def _link_archive(client: Client, target: Target, archive: str, warn: Notify) -> None:
+    """Gives a new queue its archive. It only warns of a missing one, as `_link` does."""
+    if client.find_queue(archive) is None:
+        warn(f"{target.line.name} gets no archive: there is no queue {archive}")
+    else:
+        client.call("TagQueue", QueueUrl=target.url, Tags={ARCHIVE.name: archive})
 
 
 def warn_of_differences(client: Client, target: Target, targets: Mapping[str, Target], warn: Notify) -> None:

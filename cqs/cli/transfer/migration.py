@@ -31,7 +31,7 @@ from cqs.cli.transfer.topic_calls import list_subscriptions
 from cqs.client import CallFailed, Client
 from cqs.errors import CqsError
 from cqs.model.limits import BATCH_ENTRIES_MAX
-from cqs.model.options.table import DELIVERY
+from cqs.model.options.table import ARCHIVE, DELIVERY
 from cqs.model.topic import redact_url
 from cqs.shapes.extensions import ImportEntry, ImportMessagesResult, PeekedMessage
 from cqs.shapes.messages import Message, ReceiveMessageResult
@@ -112,6 +112,11 @@ class Migration:
                     f"remove its tag {DELIVERY.name} at the source, and set it here afterwards"
                 )
             self._count(queue)
+            if archive := ARCHIVE.find(queue.line.tags):
+                self._warn(
+                    f"{queue.line.name} has an archive, so each message that moves also leaves a copy in {archive}; "
+                    f"to avoid that, remove its tag {ARCHIVE.name} at the source, and set it here afterwards"
+                )
             if queue.line.is_paused:
                 self._warn(f"{queue.line.name} is paused at the source: no message moves until you resume it there")
             if str(_read_redrive(queue.line).get("maxReceiveCount")) == "1":

@@ -66,9 +66,14 @@ class PopPath(Mechanism):
     releases: Releases
     updates: CacheUpdates
 
-    def check_possible(self) -> None:
-        """Checks that this deployment can promise single delivery. Raises UnsupportedOperation where a data centre may
-        miss a delete."""
+    def check_possible(self, queue: Queue) -> None:
+        """Checks that the queue can promise single delivery here. Raises UnsupportedOperation if it has an archive, and
+        where a data centre may miss a delete."""
+        if queue.archive_key is not None:
+            raise UnsupportedOperation(
+                f"{queue.name} has an archive, which keeps no popped message. Receive the messages and delete them, "
+                "or remove the tag cqs:archive."
+            )
         if self.cluster.homes is not None and self.store.reads_confirm:
             raise UnsupportedOperation(
                 'With several data centres, single delivery needs cassandra_writes = "each": otherwise one of them may '

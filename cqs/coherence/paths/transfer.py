@@ -1,4 +1,4 @@
-"""Moves messages from one queue to another, for dead-lettering or a move task.
+"""Moves messages from one queue to another, for dead-lettering, an archive or a move task.
 
     (FIFO target: sequences) ──► store.move ══► listener ──► cache: remove here, put there ──► wake
                                  decides
@@ -22,7 +22,7 @@ source. Each purge starts a new generation of a queue, and a message moved to an
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Collection, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -57,6 +57,8 @@ MOVERS_MAX = 4
 POP_POLL_S = 0.25
 HOLD_MS = 60_000
 """How long a message that was moved stays hidden in its source if the node that is to remove it dies, too."""
+Report = Callable[[Queue, Queue, Sequence[tuple[int, Message]]], None]
+"""Hears of moved messages, as `EventListener.moved` does."""
 
 
 class _Moved(NamedTuple):
@@ -134,20 +136,23 @@ class Transfer(Mechanism):
                 vanished = [address for address in vanished if (source.storage_id, address) not in self.store.damage]
             if vanished:
                 self.missing.report(source, vanished)
-                await self.cache.remove(shard_of(source), vanished)
+                await self.updates.remove(source, vanished)
         return [known[one.address] for one in received if one.address in known]
 
-    async def move(self, source: Queue, target: Queue, moves: Sequence[Move]) -> list[Message]:
+    async def move(
+        self, source: Queue, target: Queue, moves: Sequence[Move], report: Report | None = None
+    ) -> list[Message]:
         """Moves the messages in store and cache, wakes the target's long polls, and returns the messages that arrived.
         `source` stands for their shard; the target's shards, and sequence numbers if it is FIFO, are chosen here.
         Raises QueueDoesNotExist or TargetGone if the target was deleted or purged; what is still in the source stays
-        there."""
+        there. `report` hears of the move in place of the listener."""
+        report = report or self.listener.moved
         moves = await self._exclude_missing(source, moves)
         target, producer = await self.registry_sync.reread(target), str(source.shard_uid)
         numbers = [find_shard(target, producer, move.message.group) for move in moves]
         arrived = []
         for shard, indexes in split_by_shard(target, numbers) if moves else ():
-            arrived += await self._move_to_shard(source, shard, [moves[index] for index in indexes])
+            arrived += await self._move_to_shard(source, shard, [moves[index] for index in indexes], report)
         return arrived
 
     async def _exclude_missing(self, source: Queue, moves: Sequence[Move]) -> list[Move]:
@@ -156,12 +161,12 @@ class Transfer(Mechanism):
         await self.updates.remove(source, [address for address in addresses if address not in kept])
         return [move for move in moves if move.old_address in kept]
 
-    async def _move_to_shard(self, source: Queue, target: Queue, moves: Sequence[Move]) -> list[Message]:
+    async def _move_to_shard(self, source: Queue, target: Queue, moves: Sequence[Move], report: Report) -> list[Message]:
         if target.settings.is_fifo:
             moves = await self._assign_sequences(target, moves)
         target, epoch, arrived, opened = await self._move_until_known(source, target, moves)
         new = {message.address for message in arrived}
-        self.listener.moved(source, target, [(m.old_address, m.message) for m in moves if m.message.address in new])
+        report(source, target, [(m.old_address, m.message) for m in moves if m.message.address in new])
         if missing := [move.old_address for move in moves if move.message.address not in new]:
             self.listener.doubtful(source, missing)  # Deleted before the move, or in the target right after it.
             self.intents.doubt(opened)

@@ -29,7 +29,7 @@ from cqs.coherence.state.dirty_marks import DirtyMarks
 from cqs.coherence.state.dirty_set import DirtySet
 from cqs.coherence.state.epochs import UNKNOWN, Epochs, ObservedEpoch
 from cqs.coherence.state.idle import IdleQueues
-from cqs.errors import CqsError, OutcomeUnknown, StoreUnavailable, after_a_write
+from cqs.errors import CqsError, OutcomeUnknown, after_a_write
 from cqs.events import Write
 from cqs.model.message import Message
 from cqs.model.queue import Queue
@@ -228,14 +228,15 @@ class WritePath(Mechanism):
             if current.storage_id == queue.storage_id:
                 self.listener.deleted(queue, addresses, begun_ms if queue.settings.is_fifo else 0)
         if removed is None:
-            try:
-                await self.marks.publish(shard_of(queue))
-            except StoreUnavailable as error:
-                raise OutcomeUnknown(
-                    "The message was deleted, but the other nodes could not be told and may still deliver "
-                    f"it. Delete it again. {error}"
-                ) from error
+            await self.announce_deletes(queue)
         return current
+
+    async def announce_deletes(self, queue: Queue) -> None:
+        """Returns when no node delivers the deleted messages that the cache may still hold. Raises OutcomeUnknown."""
+        with after_a_write(
+            "The message was deleted, but the other nodes could not be told and may still deliver it. Delete it again."
+        ):
+            await self.marks.publish(shard_of(queue))
 
 
 class StandaloneWritePath(WritePath):

@@ -272,5 +272,6 @@ class Expiry(Mechanism):
             left = await self.store.filter_stored(queue, addresses)
             addresses = [address for address in addresses if address not in left]
         self.listener.expired(queue, addresses)
-        self._expiry_log.record(queue, len(addresses))
+        if not self.registry.is_archive(queue.key):
+            self._expiry_log.record(queue, len(addresses))
         self.intents.end(opened)

@@ -5,12 +5,14 @@ A new queue that the file uses for dead letters gets the longest retention, unle
 
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
+from dataclasses import replace
 
 from cqs.api.attributes import parse_changes
 from cqs.config.queues import DeclaredQueue
 from cqs.config.topics import DeclaredTopic
 from cqs.errors import ConfigError, SqsError
 from cqs.model.options.redrive import parse_redrive
+from cqs.model.options.table import ARCHIVE
 from cqs.model.queue import Queue, QueueName, Redrive, name_of_arn
 from cqs.service import queues, tags
 from cqs.service.dead_letter_retention import RETENTION_S, list_early_expiries
@@ -27,7 +29,7 @@ async def declare(
     the server's own account, is given, a refusal of another account's queue is returned as a text instead, since that
     account may have caused it. `topics` are the declared ones, whose subscriptions may name dead-letter queues."""
     refused, for_dead_letters = [], _list_dead_letter_queues(declared, topics)
-    for queue in declared:
+    for queue in _put_archives_last(declared):
         key, changes = QueueName(queue.account, queue.name), None
         try:
             changes = _read_changes(queue)
@@ -39,7 +41,7 @@ async def declare(
             if changes is None or home in ("", queue.account):
                 raise ConfigError(text) from error
             refused.append(text)
-    return refused
+    return list(dict.fromkeys(refused))
 
 
 def describe_early_expiries(stored: Iterable[Queue]) -> list[str]:
@@ -48,6 +50,12 @@ def describe_early_expiries(stored: Iterable[Queue]) -> list[str]:
     others = counted(len(found) - WARNINGS_MAX, "more queue")
     more = [f"the dead letters of {others} expire early; `cqs doctor` names each"]
     return found[:WARNINGS_MAX] + more if len(found) > WARNINGS_MAX else found
+
+
+def _put_archives_last(declared: Sequence[DeclaredQueue]) -> list[DeclaredQueue]:
+    """Returns the queues without their archives, and then again those that have one. By then each archive exists."""
+    plain = [replace(one, tags={k: v for k, v in one.tags.items() if k != ARCHIVE.name}) for one in declared]
+    return plain + [one for one in declared if ARCHIVE.name in one.tags]
 
 
 def _list_dead_letter_queues(

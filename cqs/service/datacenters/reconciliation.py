@@ -161,7 +161,7 @@ class _Name:
         merged = queue_merge.merge_definition(present, self.changes)
         try:
             queue_rules.check_throughput(merged.settings)
-            return await queue_update.derive(self.engine, present, merged)
+            return await queue_update.derive(self.engine, present, merged, is_merge=True)
         except (InvalidAttributeValue, InvalidParameterValue, UnsupportedOperation) as error:
             _log.error("changes_not_merged", queue=present.name, reason=str(error))
             return replace(present, settings=replace(present.settings, retention_ms=merged.settings.retention_ms))

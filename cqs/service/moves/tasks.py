@@ -27,7 +27,6 @@ it. The leader's table has the newest progress of a task; other nodes read it fr
 
 import binascii
 import contextlib
-import sys
 import uuid
 from base64 import b64decode, b64encode
 from collections.abc import AsyncIterator, Callable, Iterable
@@ -76,10 +75,10 @@ class _Handle(msgspec.Struct, frozen=True, rename="camel"):
 def list_permissions(engine: Engine, source: Queue, target_arn: str) -> list[tuple[str, Queue]]:
     """Returns the permissions that a caller needs for a task, and on which queues, as on AWS: those for moving the
     messages by hand. Without a target, messages go back where they came from; the queues that have `source` as their
-    dead-letter queue stand for those."""
+    dead-letter queue or archive stand for those."""
     taking = [("ReceiveMessage", source), ("DeleteMessage", source)]
     named = engine.registry.of_arn(target_arn)
-    targets = [named] if target_arn else engine.registry.sources(source, "", sys.maxsize)
+    targets = [named] if target_arn else engine.registry.list_origins(source)
     return taking + [("SendMessage", one) for one in targets if one is not None and one.account == source.account]
 
 
@@ -107,7 +106,7 @@ async def start(
     exist, InvalidParameterValue (a bad ARN or rate, no dead-letter queue, a task is already running), OverLimit,
     ServiceUnavailable while the cache is being filled, StoreUnavailable, OutcomeUnknown."""
     source = _source(engine, source_arn)
-    if not engine.registry.sources(source, "", 1):
+    if not engine.registry.list_origins(source):
         raise InvalidParameterValue(f"{NO_DEAD_LETTER_QUEUE}.")
     if target_arn:
         await engine.coherence.registry_sync.load_by_arn(target_arn)

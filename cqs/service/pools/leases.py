@@ -100,7 +100,7 @@ async def _extend(engine: Engine, queue: Queue, changes: Sequence[Change]) -> li
 async def _complete(engine: Engine, queue: Queue, changes: Sequence[Change]) -> list[Result]:
     outcomes = [Outcome.DONE if one is Outcome.GONE else one for one in await _fence(engine, queue, changes)]
     if addresses := [one.receipt.address for one in _filter_done(changes, outcomes)]:
-        current = await engine.coherence.write_path.delete(queue, addresses)
+        current = await engine.coherence.archive.delete(queue, addresses)
         if current.storage_id != queue.storage_id:
             raise QueuePurged(current)
     return list(map(_to_result, outcomes))

@@ -18,7 +18,7 @@ from msgspec.json import encode
 from msgspec.structs import replace
 
 from cqs.cache.interface import Received
-from cqs.events import DUPLICATE, STATED_MAX, UNMATCHED, CallCounts, Definition, EventName, Found, Write
+from cqs.events import ARCHIVED, DUPLICATE, STATED_MAX, UNMATCHED, CallCounts, Definition, EventName, Found, Write
 from cqs.model import ids
 from cqs.model.message import Message
 from cqs.model.queue import Queue
@@ -247,12 +247,15 @@ class Journal:
     def expired(self, queue: Queue, addresses: Sequence[int]) -> None:
         self._put(EventName.EXPIRED, queue, [*self.sample(addresses)])
 
-    def moved(self, source: Queue, target: Queue, messages: Sequence[tuple[int, Message]]) -> None:
+    def moved(self, source: Queue, target: Queue, messages: Sequence[tuple[int, Message]], outcome: str = "") -> None:
         self._used[target.uid] = target
         self._note_arrival(target, min((new.address for _, new in messages), default=ids.END))
         chosen = [(old, new) for old, new in messages if self._is_chosen(old) or self._is_chosen(new.address)]
-        values = flatten_moves(source, chosen, self._may_digest(source) and self._may_digest(target))
+        values = flatten_moves(source, chosen, self._may_digest(source) and self._may_digest(target), outcome)
         self._put(EventName.MOVED, source, values, (target.name, target.uid, target.generation, target.shard))
+
+    def archived(self, source: Queue, target: Queue, messages: Sequence[tuple[int, Message]]) -> None:
+        self.moved(source, target, messages, ARCHIVED)
 
     def purged(self, queue: Queue) -> None:
         self._put_fields(EventName.PURGED, queue)

@@ -89,12 +89,12 @@ def flatten_sends(queue: Queue, messages: Sequence[Message], has_digests: bool) 
     return values
 
 
-def flatten_moves(queue: Queue, moves: Sequence[tuple[int, Message]], has_digests: bool) -> list[Any]:
-    return [
-        value
-        for old, new in moves
-        for value in (old, new.sender_id, new.sent_ms, *flatten_sends(queue, [new], has_digests))
-    ]
+def flatten_moves(queue: Queue, moves: Sequence[tuple[int, Message]], has_digests: bool, outcome: str) -> list[Any]:
+    values: list[Any] = []
+    for old, new in moves:
+        *sent, more = flatten_sends(queue, [new], has_digests)
+        values += old, new.sender_id, new.sent_ms, *sent, {**(more or {}), "outcome": outcome} if outcome else more
+    return values
 
 
 def flatten_receives(queue: Queue, received: Sequence[Received], has_digests: bool) -> list[Any]:

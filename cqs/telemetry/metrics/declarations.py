@@ -208,6 +208,7 @@ SHARD_GAUGES: dict[str, Metric] = {
 }
 """The gauges of a sharded queue, by the field of `Scale` that feeds them."""
 QUEUE_DEAD_LETTER = _depth("dead_letter_queue", "1 for queues that are the dead-letter queue of another queue.")
+QUEUE_ARCHIVE = _depth("archive_queue", "1 for queues that are the archive of another queue, and get no dead letters.")
 QUEUE_PAUSED = _depth(
     "queue_paused",
     "1 while the queue is paused. If queue_series is used up, 20 more paused queues still get this series.",

@@ -33,6 +33,7 @@ class Depth(msgspec.Struct, frozen=True, kw_only=True):
     counts: Counts
     retention_ms: int
     is_dead_letter: bool
+    is_archive: bool = False
     is_pool: bool = False
     paused_tenants: int = 0
     shards: tuple[Counts, ...] = ()

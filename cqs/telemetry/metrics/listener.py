@@ -96,6 +96,9 @@ class MetricsListener:
         stats.redriven += len(messages) - dead_lettered
         self._of(target).arrived += len(messages)
 
+    def archived(self, source: Queue, target: Queue, messages: Sequence[tuple[int, Message]]) -> None:
+        self._of(target).arrived += len(messages)
+
     def purged(self, queue: Queue) -> None:
         self._of(queue).purges += 1
 

@@ -73,6 +73,7 @@ def depths(found: Sequence[Depth], now_ms: int, *, is_openmetrics: bool) -> Iter
         (d.POOL_ZONES, lambda depth: depth.counts.ready_zones),
         (d.POOL_PAUSED, lambda depth: depth.paused_tenants),
         (d.QUEUE_DEAD_LETTER, lambda depth: int(depth.is_dead_letter)),
+        (d.QUEUE_ARCHIVE, lambda depth: int(depth.is_archive)),
     ]
     labelled = [(depth, f'account="{depth.name.account}",queue="{depth.name.name}"') for depth in found]
     for metric, read in reads:
@@ -102,6 +103,8 @@ def _format_histogram(name: str, stats: QueueStats, labels: str, reached: Sequen
 def _applies(metric: d.Metric, depth: Depth) -> bool:
     if metric in _POOL_ONLY:
         return depth.is_pool
+    if metric is d.QUEUE_ARCHIVE:
+        return depth.is_archive
     name = depth.name.name
     if name == OTHER:
         return metric is not d.QUEUE_RETENTION and metric is not d.QUEUE_DEAD_LETTER

@@ -1,0 +1,68 @@
+"""The console links a queue with its archive, raises no alarm for an archive, and checks who sets one."""
+
+import json
+
+import pytest
+
+from cqs.admin.console import About
+from cqs.admin.state.pending import PendingChanges
+from cqs.cli.doctor.catalog_checks import check_queues
+from cqs.model.identity import Role
+from cqs.model.queue import QueueName
+from cqs.node import statistics
+from cqs.service import queues
+from tests.console.desk import make_desk
+from tests.console.forms import read_form
+from tests.support.engine import ACCOUNT, make_bench
+
+pytestmark = pytest.mark.slow
+ORDERS, KEPT = f"/q/{ACCOUNT}/orders", f"/q/{ACCOUNT}/kept"
+NO_SENDS = json.dumps({"Statement": [{"Effect": "Deny", "Principal": "*", "Action": "sqs:SendMessage", "Resource": "*"}]})
+
+
+async def test_an_archive_is_linked_and_quiet_and_its_loss_is_told(desk):
+    bench = desk.bench
+    kept = await bench.create("kept", retention_ms=10_000_000)
+    orders = await bench.create("orders", {"cqs:archive": "kept"})
+    other = await bench.create("other", retention_ms=10_000_000)
+    await bench.send(orders, "one")
+    await bench.send(other, "one")
+    await bench.drain(orders)
+    bench.clock.advance_ms(9_000_000)
+    for queue in (kept, other):
+        desk.console.recent_events.expired(queue, [1])
+        bench.engine.metrics.depths.put(statistics.depth_of(bench.engine, queue, [await bench.counts(queue)]))
+
+    overview = (await desk.get("/")).words
+    for alarm in ("{}: its oldest message expires", "{} has lost messages"):
+        assert alarm.format("other") in overview
+        assert alarm.format("kept") not in overview
+    assert "Archive kept" in (await desk.get(ORDERS)).words
+    assert "Archive of orders" in (await desk.get(KEPT)).words
+
+    await queues.delete(bench.engine, kept)
+    for path in ("/", ORDERS):
+        assert "orders: its archive kept is gone" in (await desk.get(path)).words
+    assert "its archive kept does not exist" in str(list(check_queues(list(bench.engine.registry))))
+
+
+async def test_no_form_sets_an_archive_to_which_the_user_may_not_send():
+    bench = await make_bench()
+    desk = await make_desk(bench=bench, about=About(mode="enforced"), pending_changes=PendingChanges(bench.clock))
+    await bench.create("kept", policy=NO_SENDS)
+    await bench.create("orders", {"cqs:archive": "kept"})
+    await desk.add_user("operator", Role.OPERATOR)
+    await desk.log_in("operator")
+
+    async def save(tags):
+        form = read_form(await desk.get(f"{ORDERS}/settings"), "/settings")
+        return await desk.post(f"{ORDERS}/settings", dict(form) | {"tags": tags})
+
+    await save("")
+    (offer,) = desk.console.pending_changes.in_account(ACCOUNT)
+    form = dict(read_form(await desk.get("/queues/new"), "/queues/new")) | {"name": "new", "tags": "cqs:archive = kept"}
+    for seen in (await desk.post(f"/undo/{offer.number}"), await save("cqs:archive = kept"), await desk.post("/queues/new", form)):
+        assert "sqs:sendmessage" in seen.words.lower()
+    assert not any(queue.flow for queue in bench.engine.registry)
+    assert not bench.engine.registry.has(QueueName(ACCOUNT, "new"))
+    await desk.client.close()
