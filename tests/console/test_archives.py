@@ -12,7 +12,7 @@ from cqs.model.queue import QueueName
 from cqs.node import statistics
 from cqs.service import queues
 from tests.console.desk import make_desk
-from tests.console.forms import read_form
+from tests.console.forms import read_fields
 from tests.support.engine import ACCOUNT, make_bench
 
 pytestmark = pytest.mark.slow
@@ -54,14 +54,17 @@ async def test_no_form_sets_an_archive_to_which_the_user_may_not_send():
     await desk.add_user("operator", Role.OPERATOR)
     await desk.log_in("operator")
 
+    async def read(path, action):
+        return {name: values[0] for name, values in read_fields(await desk.get(path), action).items()}
+
     async def save(tags):
-        form = read_form(await desk.get(f"{ORDERS}/settings"), "/settings")
-        return await desk.post(f"{ORDERS}/settings", dict(form) | {"tags": tags})
+        form = await read(f"{ORDERS}/settings", "/settings")
+        return await desk.post(f"{ORDERS}/settings", form | {"tags": tags})
 
     await save("")
     (offer,) = desk.console.pending_changes.in_account(ACCOUNT)
-    form = dict(read_form(await desk.get("/queues/new"), "/queues/new")) | {"name": "new", "tags": "cqs:archive = kept"}
-    for seen in (await desk.post(f"/undo/{offer.number}"), await save("cqs:archive = kept"), await desk.post("/queues/new", form)):
+    form = await read("/queues/new", "/queues/create") | {"name": "new", "tags": "cqs:archive = kept"}
+    for seen in (await desk.post(f"/undo/{offer.number}"), await save("cqs:archive = kept"), await desk.post("/queues/create", form)):
         assert "sqs:sendmessage" in seen.words.lower()
     assert not any(queue.flow for queue in bench.engine.registry)
     assert not bench.engine.registry.has(QueueName(ACCOUNT, "new"))

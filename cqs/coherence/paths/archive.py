@@ -82,7 +82,8 @@ class Archive(Mechanism):
         return await asyncio.gather(*(try_delete(*part) for part in parts))
 
     async def _move_in_time(self, queue: Queue, key: QueueName, addresses: Sequence[int]) -> set[int]:
-        """Returns the addresses of the messages that it has archived. After WAIT_S the move goes on alone."""
+        """Returns the addresses of the messages that it has archived, once no node delivers them any more. After
+        WAIT_S it raises OutcomeUnknown, and the move goes on alone."""
         outcome: set[int] | CqsError = OutcomeUnknown(f"The move to {key.name} is unfinished. Delete the message again.")
 
         async def move() -> None:
@@ -95,10 +96,12 @@ class Archive(Mechanism):
         await self.background.wait_for(_WORK, "archive", move(), WAIT_S)
         if isinstance(outcome, CqsError):
             raise outcome
+        if await self.updates.remove(queue, list(outcome)) is None:
+            await self.write_path.announce_deletes(queue)
         return outcome
 
     async def _move(self, queue: Queue, key: QueueName, addresses: Sequence[int]) -> set[int]:
-        """Moves the messages, and returns the addresses of those that arrived. No node delivers these any more."""
+        """Moves the messages, and returns the addresses of those that arrived."""
         moved: set[int] = set()
         report = partial(self._report, moved, self.clock.now_ms())
         for _ in range(ATTEMPTS_MAX):
@@ -108,8 +111,6 @@ class Archive(Mechanism):
                 break
         else:
             raise ServiceUnavailable(f"The archive {key.name} is being purged or replaced. Delete the message again.")
-        if await self.updates.remove(queue, list(moved)) is None:
-            await self.write_path.announce_deletes(queue)
         return moved
 
     async def _find(self, queue: Queue, key: QueueName) -> Queue | None:

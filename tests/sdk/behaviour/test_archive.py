@@ -17,4 +17,4 @@ def test_a_deleted_message_is_kept_and_a_move_task_brings_it_back(sqs, new_queue
     assert receive_one(sqs, kept, VisibilityTimeout=0)["MessageId"] == message["MessageId"]
     assert not sqs.list_dead_letter_source_queues(QueueUrl=kept).get("queueUrls")
     sqs.start_message_move_task(SourceArn=kept_arn)
-    assert bodies(receive(sqs, url, WaitTimeSeconds=20)) == ["order"]
+    assert bodies(receive(sqs, url, wait=20)) == ["order"]
