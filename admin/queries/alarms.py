@@ -135,7 +135,9 @@ def _pauses(context: RequestContext, queues: Sequence[Queue]) -> Iterator[Alarm]
         path, retention_ms = context.links.queue(queue), queue.settings.retention_ms
         age_ms = now_ms - (get_counts(context.console.engine, queue).oldest_ms or now_ms)
         left_ms = max(0, retention_ms - age_ms)
-        if age_ms > PAUSED_RETENTION_SHARE_MAX * retention_ms and not context.console.engine.registry.is_archive(queue.key):
+        if age_ms > PAUSED_RETENTION_SHARE_MAX * retention_ms and not context.console.engine.registry.is_archive(
+            queue.key
+        ):
             text = f"{queue.name} is still paused: its oldest message expires in {duration(left_ms)}."
             yield Alarm(DANGER if queue.is_paused(now_ms + left_ms) else WARNING, -1e14, text, path, "Resume it")
         else:

@@ -11,7 +11,7 @@ Held in this process's memory: a crash during the delay leaves everything as it 
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine, Mapping
 
 import structlog
 

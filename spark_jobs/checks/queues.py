@@ -17,7 +17,16 @@ from spark_jobs.checks.evidence import LOGGED_LATE_MS, Evidence
 from spark_jobs.checks.window import is_within
 from spark_jobs.common.staging import aggregate
 from spark_jobs.journal.pruning import HELD_MS, RETENTION_MS
-from spark_jobs.journal.tables import BEGINS, CENSUS, IS_ARCHIVED, IS_RECEIVE, IS_SOURCE_GONE, OTHER_COPY, QUEUE, event_in
+from spark_jobs.journal.tables import (
+    BEGINS,
+    CENSUS,
+    IS_ARCHIVED,
+    IS_RECEIVE,
+    IS_SOURCE_GONE,
+    OTHER_COPY,
+    QUEUE,
+    event_in,
+)
 
 CALL_COUNTS = ("receives", "empty", "given_back")
 BEHIND = ("behind_ms", "behind_min_ms", "behind_max_ms")

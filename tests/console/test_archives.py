@@ -17,7 +17,9 @@ from tests.support.engine import ACCOUNT, make_bench
 
 pytestmark = pytest.mark.slow
 ORDERS, KEPT = f"/q/{ACCOUNT}/orders", f"/q/{ACCOUNT}/kept"
-NO_SENDS = json.dumps({"Statement": [{"Effect": "Deny", "Principal": "*", "Action": "sqs:SendMessage", "Resource": "*"}]})
+NO_SENDS = json.dumps(
+    {"Statement": [{"Effect": "Deny", "Principal": "*", "Action": "sqs:SendMessage", "Resource": "*"}]}
+)
 
 
 async def test_an_archive_is_linked_and_quiet_and_its_loss_is_told(desk):
@@ -64,7 +66,11 @@ async def test_no_form_sets_an_archive_to_which_the_user_may_not_send():
     await save("")
     (offer,) = desk.console.pending_changes.in_account(ACCOUNT)
     form = await read("/queues/new", "/queues/create") | {"name": "new", "tags": "cqs:archive = kept"}
-    for seen in (await desk.post(f"/undo/{offer.number}"), await save("cqs:archive = kept"), await desk.post("/queues/create", form)):
+    for seen in (
+        await desk.post(f"/undo/{offer.number}"),
+        await save("cqs:archive = kept"),
+        await desk.post("/queues/create", form),
+    ):
         assert "sqs:sendmessage" in seen.words.lower()
     assert not any(queue.flow for queue in bench.engine.registry)
     assert not bench.engine.registry.has(QueueName(ACCOUNT, "new"))

@@ -84,7 +84,9 @@ class Archive(Mechanism):
     async def _move_in_time(self, queue: Queue, key: QueueName, addresses: Sequence[int]) -> set[int]:
         """Returns the addresses of the messages that it has archived, once no node delivers them any more. After
         WAIT_S it raises OutcomeUnknown, and the move goes on alone."""
-        outcome: set[int] | CqsError = OutcomeUnknown(f"The move to {key.name} is unfinished. Delete the message again.")
+        outcome: set[int] | CqsError = OutcomeUnknown(
+            f"The move to {key.name} is unfinished. Delete the message again."
+        )
 
         async def move() -> None:
             nonlocal outcome

@@ -161,7 +161,9 @@ class Transfer(Mechanism):
         await self.updates.remove(source, [address for address in addresses if address not in kept])
         return [move for move in moves if move.old_address in kept]
 
-    async def _move_to_shard(self, source: Queue, target: Queue, moves: Sequence[Move], report: Report) -> list[Message]:
+    async def _move_to_shard(
+        self, source: Queue, target: Queue, moves: Sequence[Move], report: Report
+    ) -> list[Message]:
         if target.settings.is_fifo:
             moves = await self._assign_sequences(target, moves)
         target, epoch, arrived, opened = await self._move_until_known(source, target, moves)

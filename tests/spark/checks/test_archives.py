@@ -32,7 +32,11 @@ def play(client, suffix):
         client.call("SendMessage", QueueUrl=url, MessageBody=body, MessageGroupId="g")
     consume(client, url, 3)
     client.call("StartMessageMoveTask", SourceArn=client.queue_arn(kept))
-    wait_until(lambda: client.call("ListMessageMoveTasks", SourceArn=client.queue_arn(kept))["Results"][0]["Status"] == "COMPLETED")
+    wait_until(
+        lambda: (
+            client.call("ListMessageMoveTasks", SourceArn=client.queue_arn(kept))["Results"][0]["Status"] == "COMPLETED"
+        )
+    )
     consume(client, url, 3)
 
 

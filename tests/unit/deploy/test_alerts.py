@@ -25,6 +25,13 @@ def build_slow_calls(metric: str, bound: str) -> dict[str, str]:
 
 PAUSED = 'account="0", queue="paused"'
 ORDERS, DEAD = 'account="1", queue="orders"', 'account="1", queue="dead"'
+KEPT = 'account="1", queue="kept"'
+OLD_ARCHIVE = {
+    f"cqs_archive_queue{{{KEPT}}}": "1x81",
+    f"cqs_oldest_message_age_seconds{{{KEPT}}}": "3600+60x81",
+    f"cqs_retention_seconds{{{KEPT}}}": "3600x81",
+    f"cqs_messages_expired_total{{{KEPT}}}": "0+5x81",
+}
 FIFO = 'account="1", queue="orders.fifo"'
 FAILING = {
     f'cqs_messages_failing{{{ORDERS}, instance="a"}}': "_ 3x9 stale",
@@ -287,6 +294,7 @@ CASES = {
     ),
     "CqsOldestMessageNearRetention": Case(
         {
+            **OLD_ARCHIVE,
             f"cqs_oldest_message_age_seconds{{{ORDERS}}}": "0+60x60 0",
             f"cqs_retention_seconds{{{ORDERS}}}": "3600x61",
         },
@@ -294,6 +302,7 @@ CASES = {
     ),
     "CqsMessagesExpired": Case(
         {
+            **OLD_ARCHIVE,
             f'cqs_messages_expired_total{{{ORDERS}, instance="a"}}': "0x4 3x20",
             f'cqs_messages_expired_total{{{ORDERS}, instance="b"}}': "0x4 1x20",
         },
@@ -309,6 +318,7 @@ CASES = {
     ),
     "CqsOldestMessageOld": Case(
         {
+            **OLD_ARCHIVE,
             f"cqs_oldest_message_age_seconds{{{PAUSED}}}": "0+60x81",
             f"cqs_queue_paused{{{PAUSED}}}": "1x81",
             f"cqs_oldest_message_age_seconds{{{ORDERS}}}": "0+60x80 0",

@@ -195,6 +195,16 @@ async def test_what_an_import_leaves_out_is_told(shell: Shell) -> None:
     assert await bodies(shell, "jobs", "steps.fifo") == ["a", "c", "d"]
 
 
+async def test_an_archive_that_comes_after_its_source_is_linked(shell: Shell) -> None:
+    await shell.text("create", "kept")
+    await shell.text("create", "billing", "--tag", "cqs:archive=kept")
+    exported = await shell.text("export")
+
+    await shell.text("import", "--no-verify", given=exported.replace("billing", "bills").replace("kept", "new"))
+
+    assert (await shell.json("set", "bills"))["Tags"] == {"cqs:archive": "new"}
+
+
 async def test_strict_server_copies_only_queues() -> None:
     world = await make_world(is_strict=True)
     async with world.listening() as door:
