@@ -65,7 +65,8 @@ def find_part(engine: Engine, queue: Queue, handles: Sequence[str]) -> Part | No
 
 async def delete_all(engine: Engine, parts: Sequence[Part]) -> list[Errors | CqsError]:
     """Deletes in one commit, unless a queue has an archive; several parts need a store and a cache of one node. Returns
-    for each part the errors of its handles, or the one that fails it as a whole. Raises StoreUnavailable, OutcomeUnknown."""
+    for each part the errors of its handles, or the one that fails it as a whole. Raises StoreUnavailable,
+    OutcomeUnknown."""
     started_ns = perf_counter_ns()
     results: list[Errors | CqsError] = []
     writes: dict[int, tuple[Queue, list[int]]] = {}

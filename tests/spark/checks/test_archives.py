@@ -1,6 +1,5 @@
 """To the audit an archived message was deleted, and its copy need not be received."""
 
-import json
 from collections import Counter
 
 from msgspec.structs import replace
@@ -58,7 +57,8 @@ def test_messages_that_are_archived_and_redriven_are_neither_lost_nor_duplicates
     assert (found.verdict.state, found.totals.found, found.store.stored) == (State.PROVEN, {}, 6)
     fates = spark.read.parquet(str(tmp_path / "audit/messages")).selectExpr("left(queue, 4)", "fate").collect()
     assert Counter(map(tuple, fates)) == {("orde", "deleted"): 12, ("kept", "moved"): 6, ("kept", ""): 6}
-    print(json.dumps(figures))
+    assert (figures["verdict"]["state"], figures["statement"]["duplicates"]) == ("proven", 0)
+    assert [figures["statement"][name] for name in ("ended", "open", "lost")] == [18, 6, 0]
 
 
 def test_a_delivery_after_an_archiving_delete_is_a_resurrection(spark, tmp_path):
