@@ -55,6 +55,7 @@ def test_messages_that_are_archived_and_redriven_are_neither_lost_nor_duplicates
     figures = run(spark, data / "journal", output=tmp_path / "stream")
 
     assert (found.verdict.state, found.totals.found, found.store.stored) == (State.PROVEN, {}, 6)
+    assert found.totals.duplicates == 0
     fates = spark.read.parquet(str(tmp_path / "audit/messages")).selectExpr("left(queue, 4)", "fate").collect()
     assert Counter(map(tuple, fates)) == {("orde", "deleted"): 12, ("kept", "moved"): 6, ("kept", ""): 6}
     assert (figures["verdict"]["state"], figures["statement"]["duplicates"]) == ("proven", 0)
@@ -74,4 +75,4 @@ def test_a_delivery_after_an_archiving_delete_is_a_resurrection(spark, tmp_path)
 
     found = audit(spark, [str(tmp_path / "journal")], str(tmp_path / "audit"), Rules(has_all_nodes=True))
 
-    assert found.totals.found == {Kind.RESURRECTED: 1, Kind.DUPLICATE: 1}
+    assert (found.totals.found, found.totals.duplicates) == ({Kind.RESURRECTED: 1}, 1)
