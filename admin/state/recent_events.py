@@ -166,6 +166,9 @@ class RecentEvents(NullListener):
         calls = [call for call in self._ring if not trail.isdisjoint(call.addresses)]
         return trail, [(call.uid, call.event) for call in calls[-TRACE_EVENTS_MAX:]]
 
+    def archived(self, source: Queue, target: Queue, messages: Sequence[tuple[int, Message]]) -> None:
+        self.moved(source, target, messages)
+
     def history(self, queue: Queue, address: int) -> list[Event]:
         """Returns the last steps of a message in this queue, oldest first, as far as the ring has them."""
         found = [call.event for call in self._ring if call.uid == queue.uid and address in call.addresses]

@@ -66,7 +66,7 @@ async def show(context: RequestContext) -> web.StreamResponse:
     """Shows the page of a dead-letter queue or an archive; for any other queue, where its dead letters go."""
     queue = context.queue("PeekMessages")
     engine = context.console.engine
-    sources = move_tasks.list_origins(engine, queue)[:SOURCES_SHOWN]
+    sources = engine.registry.list_origins(queue)[:SOURCES_SHOWN]
     if not sources:
         target = engine.registry.dead_letter_queue(queue)
         rows = await build_rows(context, [target] if target is not None else [])

@@ -7,7 +7,6 @@ from aiohttp import web
 from cqs.model.limits import MOVE_RATE_MAX
 from cqs.model.queue import Queue
 from cqs.service import counts, matches
-from cqs.service.moves.tasks import list_origins
 
 from ..context import RequestContext
 from ..forms.letter_filter import read_letter_filter
@@ -66,7 +65,7 @@ def list_targets(context: RequestContext, queue: Queue, target: Queue | None, so
     """Returns the queues to which a redrive may send: its target, or else those whose dead letters it selects."""
     if target is not None:
         return [target]
-    return [one for one in list_origins(context.console.engine, queue) if source in (None, one.name)]
+    return [one for one in context.console.engine.registry.list_origins(queue) if source in (None, one.name)]
 
 
 def describe_pauses(context: RequestContext, queue: Queue | None, targets: Iterable[Queue | None]) -> list[str]:

@@ -27,7 +27,6 @@ it. The leader's table has the newest progress of a task; other nodes read it fr
 
 import binascii
 import contextlib
-import sys
 import uuid
 from base64 import b64decode, b64encode
 from collections.abc import AsyncIterator, Callable, Iterable
@@ -75,25 +74,16 @@ class _Handle(msgspec.Struct, frozen=True, rename="camel"):
     source_arn: str
 
 
-def list_origins(engine: Engine, source: Queue) -> list[Queue]:
-    """Returns the queues that have `source` as their dead-letter queue or as their archive, by name."""
-    origins = [*engine.registry.sources(source, "", sys.maxsize), *_list_archiving(engine, source)]
-    return sorted({one.uid: one for one in origins}.values(), key=lambda one: one.name)
-
-
-def _list_archiving(engine: Engine, archive: Queue) -> list[Queue]:
-    return [one for one in engine.registry.of_account(archive.account) if one.flow and one.flow.archive == archive.name]
-
-
 def list_permissions(
     engine: Engine, source: Queue, target_arn: str, origin: str | None = None
 ) -> list[tuple[str, Queue]]:
     """Returns the permissions that a caller needs for a task, and on which queues, as on AWS: those for moving the
-    messages by hand. Without a target, messages go back where they came from; `list_origins` stands for those queues,
-    or only the one named `origin` if the task selects its messages."""
+    messages by hand. Without a target, messages go back where they came from; the queues that have `source` as their
+    dead-letter queue or archive stand for those, or only the one named `origin` if the task selects its messages."""
     taking = [("ReceiveMessage", source), ("DeleteMessage", source)]
     named = engine.registry.of_arn(target_arn)
-    targets = [named] if target_arn else [one for one in list_origins(engine, source) if origin in (None, one.name)]
+    origins = [one for one in engine.registry.list_origins(source) if origin in (None, one.name)]
+    targets = [named] if target_arn else origins
     return taking + [("SendMessage", one) for one in targets if one is not None and one.account == source.account]
 
 
@@ -129,7 +119,7 @@ async def start(
     With `wanted`, the task has a scope, and the source may be any queue. That raises UnsupportedOperation while an
     older server runs. An archive's task always has a scope, since its messages come back while it runs."""
     source = _source(engine, source_arn)
-    if wanted is None and _list_archiving(engine, source):
+    if wanted is None and engine.registry.list_archive_sources(source):
         wanted = EVERYTHING
     if wanted is None and not engine.registry.sources(source, "", 1):
         raise InvalidParameterValue(f"{NO_DEAD_LETTER_QUEUE}.")
