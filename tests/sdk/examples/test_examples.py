@@ -91,14 +91,14 @@ def test_dead_letter_is_set_aside_and_moved_back(server: ServerProcess) -> None:
     assert lines[3:] == ["dead letters: 1", "glass: done"]
 
 
-def test_orders_keep_the_rate_outlast_the_outage_and_return_from_the_archive(server: ServerProcess, sqs: Any) -> None:
+def test_orders_keep_the_rate_outlast_the_outage_and_return_from_the_archive(server, json_client) -> None:
     refused, first, _, second = python(server, "order_pipeline.py")
 
     assert refused == "order 31 was refused: the queue is full"
     calls, seconds = map(float, re.findall(r"[\d.]+", first))
     assert 30 < calls <= 20 * seconds + 2
     assert second.startswith("called the partner 3 times")
-    assert [waiting(sqs, name) for name in ("billing", "billing-dead", "billing-archive")] == [0, 0, 30]
+    assert [waiting(json_client(), name) for name in ("billing", "billing-dead", "billing-archive")] == [0, 0, 30]
 
 
 def test_each_listener_of_the_topic_gets_what_its_filter_matches(server: ServerProcess) -> None:
