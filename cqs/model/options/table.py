@@ -111,6 +111,7 @@ def _read_queue_name(text: str) -> str | None:
     return text if limits.QUEUE_NAME.fullmatch(text) else None
 
 
+_BACKOFF_RULE = "a delay such as 30s or a rising range such as 10s-15m, with units, between 1s and 12h"
 _HINT = threshold(HINT_MAX, "messages")
 _KEY_RULE = f"at most {KMS_KEY_MAX} characters, all of XML 1.0"
 _ENCRYPTS = "[Encrypts the queue's messages](../guides/security.md#encrypt-messages)"
@@ -157,11 +158,12 @@ FLOW_TAGS = (
                 Fits.ALL, "The [most that the whole queue delivers](../guides/flow-control.md#limit-the-rate)."),
     CONCURRENCY := Tag("cqs:concurrency", "concurrency", threshold(QUOTA_MAX, "messages"), Fits.ALL,
                        "The [most that are in flight](../guides/flow-control.md#limit-the-concurrency)."),
-    BACKOFF := Tag("cqs:backoff", "backoff", Kind("a range such as 10s-15m, between 1s and 12h", _read_backoff),
+    BACKOFF := Tag("cqs:backoff", "backoff", Kind(_BACKOFF_RULE, _read_backoff),
                    Fits.ALL, "The [delay after a visibility timeout](../guides/flow-control.md#back-off)."),
     MAX_MESSAGES := Tag("cqs:max-messages", "messages_max", threshold(1_000_000_000, "messages"), Fits.ALL,
                         "The [length at which sends are refused](../guides/flow-control.md#bound-the-length)."),
-    ARCHIVE := Tag("cqs:archive", "archive", Kind("the name of another queue", _read_queue_name), Fits.ALL,
+    ARCHIVE := Tag("cqs:archive", "archive", Kind("the name of another queue, not its URL or ARN", _read_queue_name),
+                   Fits.ALL,
                    "The queue that [keeps deleted messages](../guides/flow-control.md#keep-deleted-messages)."),
 )
 _TAGS = (

@@ -88,12 +88,11 @@ def command(
     if is_waiting:
         task = _wait(session, source)
         _show(session, [task])
+        _check_end(task, "COMPLETED")
     else:
         session.report(started, started["TaskHandle"])
     rest = count_messages(session.client, url) if is_waiting or members else before
     _warn_of_rest(session, url, rest._replace(ready=0) if rest and (members or not is_waiting) else rest)
-    if is_waiting:
-        _check_end(task, "COMPLETED")
 
 
 def _read_selection(session: Session, given: dict[str, Any]) -> dict[str, Any]:

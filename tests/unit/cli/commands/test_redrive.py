@@ -36,6 +36,17 @@ async def test_what_is_in_flight_or_delayed_is_told(shell, dead, options):
     assert ("COMPLETED 6 6" if options else "6 messages to move") in " ".join(result.output.split())
 
 
+async def test_a_failed_move_gives_only_its_failure_as_the_reason_for_what_stays(shell, dead):
+    await shell.text("set", "orders-1", "--tag", "cqs:max-messages=1")
+
+    async with running(shell.node.bench):
+        result = await shell.run("redrive", "dead-1", "--wait")
+
+    assert result.exit_code == 1
+    assert "orders-1 is full" in str(result.exception)
+    assert "takes only what is ready" not in result.stderr
+
+
 @pytest.mark.parametrize("options", [[], ["--wait"]])
 async def test_the_count_is_told_before_the_move_starts(shell, dead, options):
     await shell.text("redrive", "dead-1")
