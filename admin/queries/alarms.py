@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator, Sequence
 
 import msgspec
 
+from cqs.cache.holds import Hold
 from cqs.cache.interface import NO_REDIS, Counts
 from cqs.model.jobs.worker_report import QUEUE as WORKERS_QUEUE
 from cqs.model.queue import Queue, QueueName
@@ -26,6 +27,7 @@ from cqs.util.finding import Level
 from ..context import RequestContext
 from ..render.formats import counted, cut, duration, number, percent
 from ..state.probes import LocatedNode
+from .flow import describe_holds
 from .lasting import GROWTH_MAX, LASTING_MINUTES, RECENT_MINUTES, count_recent, is_old, measure_growth
 from .queue_list import get_counts, get_ring
 from .statements import is_stalled
@@ -367,7 +369,8 @@ def _queue_alarms(context: RequestContext, depth: Depth) -> Iterator[Alarm]:
         if trend is None or not trend.is_growing:  # A steady growth has its own alarm.
             text = f"{queue.name} is growing by {counted(growth, 'message')} in {LASTING_MINUTES} min."
             yield Alarm(WARNING, -growth, text, context.links.queue(queue), "Look")
-    if counts.in_flight > IN_FLIGHT_SHARE_MAX * context.console.engine.tuning.in_flight_max:
+    has_own_limit = queue.flow is not None and queue.flow.concurrency
+    if not has_own_limit and counts.in_flight > IN_FLIGHT_SHARE_MAX * context.console.engine.tuning.in_flight_max:
         text = f"{queue.name}: {counted(counts.in_flight, 'message is', 'messages are')} in flight, close to the limit."
         yield Alarm(
             DANGER, -float(counts.in_flight), text, context.links.queue(queue, "messages", state="in_flight"), "Look"
@@ -377,12 +380,15 @@ def _queue_alarms(context: RequestContext, depth: Depth) -> Iterator[Alarm]:
 def _explain_age(context: RequestContext, queue: Queue, counts: Counts) -> str:
     """Returns a sentence on why a queue's oldest message stays, as far as this node's recent traffic shows it."""
     ring, here = get_ring(context.console.engine, queue), _describe_scope(context)
+    holds = describe_holds(context.console.engine, queue)
+    if cause := holds.get(Hold.CACHE) or holds.get(Hold.RATE):
+        return cause
     if ring is not None and counts.in_flight and not count_recent(ring, "received", context.now_ms):
         held = counted(counts.in_flight, "message is", "messages are")
         return f"A consumer may hang: {held} in flight, and none was received in ten minutes{here}."
     if not _is_read(context, queue):
         return "Consumers may be gone: nobody has received from it in the last ten minutes."
-    return "Consumers fail, hang or do not keep up."
+    return f"Consumers fail, hang or do not keep up. {holds.get(Hold.CONCURRENCY, '')}".rstrip()
 
 
 def _failed_moves(context: RequestContext) -> Iterator[Alarm]:
@@ -409,7 +415,7 @@ def _is_read(context: RequestContext, queue: Queue) -> bool:
     cache, other nodes may receive, and a new queue or server has not been watched for long enough."""
     if context.console.engine.metrics.build.cache not in ("", "memory"):
         return True
-    if context.console.engine.waiters.count(queue.uid):
+    if context.console.engine.waiters.count(queue.uid) or Hold.RATE in describe_holds(context.console.engine, queue):
         return True
     ring = get_ring(context.console.engine, queue)
     if ring is None or context.now_ms - queue.created_ms < RECENT_MINUTES * 60_000:

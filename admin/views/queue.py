@@ -17,6 +17,7 @@ from cqs.telemetry.metrics.declarations import MESSAGE_TIME_BOUNDS
 
 from ..context import RequestContext
 from ..queries.alarms import find_queue_alarms
+from ..queries.flow import describe_holds, describe_limits
 from ..queries.home import read_home_status
 from ..queries.shards import read_shards
 from ..queries.topics import list_feeding
@@ -59,6 +60,8 @@ async def show(context: RequestContext) -> web.StreamResponse:
         tab="overview",
         alarms=find_queue_alarms(context, queue),
         blocked=engine.metrics.redeliveries.failing.get(queue.uid, []) if queue.settings.is_fifo else [],
+        holds=describe_holds(engine, queue),
+        limits=describe_limits(queue.flow),
         blocked_max=GROUPS_SHOWN_MAX,
         range=chart_range,
         ranges=RANGE_NAMES,

@@ -156,12 +156,16 @@ class StandaloneFailureFinder(FailureFinder):
 
 def _update(one: Watched, entry: Entry | None, now_ms: int) -> bool:
     """Updates a message from its present entry, and returns whether to go on watching it. A suspect whose timeout was
-    extended may be a long job, so it fails only once it is delivered again."""
-    if entry is None or entry.state is State.DELAYED:
+    extended may be a long job, so it fails only once it is delivered again. A back-off is no failure, and hides
+    none: unlike a pool's retry, it keeps the time of the first receive."""
+    if entry is None or (entry.state is State.DELAYED and not entry.first_receive_ms):
         return False
     is_hidden = entry.state is State.IN_FLIGHT and entry.visible_ms > now_ms
     if is_hidden:
         one.record(entry.receive_count, now_ms, entry.visible_ms)
+    elif entry.state is State.DELAYED:
+        one.record(entry.receive_count, now_ms, entry.visible_ms)
+        one.hidden_until_ms = entry.visible_ms
     elif entry.receive_count >= one.receive_count:
         one.hidden_until_ms = min(one.hidden_until_ms, now_ms)
     is_extended = is_hidden and entry.visible_ms > one.hidden_until_ms

@@ -11,7 +11,8 @@ that finds m, unless the cache has nothing ready or in flight, and nothing was s
 The store says which messages there are, since the cache may be the broken part. The cache can only clear a suspicion:
 it may know that a message is in flight when the store does not. A check reads a shard's oldest SCANNED_MAX messages. If
 none is deliverable, it also reads as many from where the last check ended. Queues that deliver are never checked. Of
-the queues whose cache has nothing ready, each round checks only a few.
+the queues whose cache has nothing ready, each round checks only a few. Neither is a queue checked while it waits
+for its own rate or concurrency.
 """
 
 from collections.abc import Sequence
@@ -19,7 +20,8 @@ from contextlib import suppress
 
 import structlog
 
-from cqs.cache.interface import SURVEYED_MAX, Entry, Residency, ShardSummary, State
+from cqs.cache.holds import Hold, find_holds
+from cqs.cache.interface import SURVEYED_MAX, Counts, Entry, Residency, ShardSummary, State
 from cqs.errors import CacheUnavailable, StoreUnavailable
 from cqs.model import ids
 from cqs.model.pool import Pool, tenant_of
@@ -70,6 +72,9 @@ async def step(engine: Engine) -> None:
         summaries = await _survey(engine, [shard for queue, _ in batch for shard in queue.list_readable()])
         for queue, unserved in batch:
             own = [summaries[one.storage_id] for one in queue.list_readable()]
+            if _is_held_back(engine, queue, own):
+                unserved.waiting, unserved.unreadable_s, unserved.is_stalled = None, None, False
+                continue
             is_calm = unserved.waiting is None and all(map(_is_calm, own))
             if is_calm and unserved.unreadable_s is None:
                 unsuspected += 1
@@ -86,6 +91,14 @@ async def step(engine: Engine) -> None:
                     is_damaged = queue.key in engine.coherence.damaged.count()
                     _note_unreadable(unserved, began_s, is_empty=is_empty and not is_damaged)
             await clock.sleep(min(PAUSE_FACTOR * (clock.monotonic_s() - began_s), CHECK_S))
+
+
+def _is_held_back(engine: Engine, queue: Queue, summaries: Sequence[ShardSummary | None]) -> bool:
+    """Returns whether the queue's own limits explain its empty receives. A rate does if any node has used it lately."""
+    known = [one for one in summaries if one is not None and one.state.residency is not Residency.INITIALIZING]
+    shards = known if len(known) == len(summaries) else None
+    holds = find_holds(queue, shards, engine.clock.now_ms(), late_ms=round(1_000 * STALL_S))
+    return any(map(holds.get, (Hold.RATE, Hold.CONCURRENCY)))
 
 
 def _note_unreadable(unserved: Unserved, now_s: float, *, is_empty: bool) -> None:
@@ -177,16 +190,18 @@ async def _list_deliverable(engine: Engine, shard: Queue, unserved: Unserved) ->
 
 
 async def _filter_deliverable(engine: Engine, shard: Queue, entries: Sequence[Entry]) -> list[Waiting]:
-    in_flight = sum(one.state is State.IN_FLIGHT for one in entries)
+    counts: Counts | None = None
     if entries:
         with suppress(CacheUnavailable):
-            in_flight = max(in_flight, (await engine.cache.counts(shard_of(shard))).in_flight)
-    if in_flight >= engine.tuning.in_flight_max:
+            counts = await engine.cache.counts(shard_of(shard))
+    in_flight = max(sum(one.state is State.IN_FLIGHT for one in entries), counts.in_flight if counts else 0)
+    if in_flight >= ((shard.flow and shard.flow.concurrency) or engine.tuning.in_flight_max):
         return []
+    is_paced = counts is not None and not counts.ready_tenants
     if shard.settings.is_fifo:
         heads = {one.group: one for one in sorted(entries, key=lambda one: one.sequence, reverse=True)}
         entries = list(heads.values())
-    ready = [one for one in entries if one.state is State.READY and not _may_wait(shard.pool, one, in_flight)]
+    ready = [one for one in entries if one.state is State.READY and not _may_wait(shard.pool, one, in_flight, is_paced)]
     return [Waiting(shard.shard, one.address, one.receive_count, one.visible_ms) for one in ready]
 
 
@@ -210,9 +225,11 @@ async def _read_entries(engine: Engine, shard: Queue, start: int) -> tuple[list[
     ], rest
 
 
-def _may_wait(pool: Pool | None, entry: Entry, in_flight: int) -> bool:
-    """Returns whether a limit of the pool may hold the message back. Whose messages are in flight is not known."""
+def _may_wait(pool: Pool | None, entry: Entry, in_flight: int, is_paced: bool) -> bool:
+    """Returns whether a limit of the pool may hold the message back. Whose messages are in flight is not known.
+    `is_paced` says that no tenant waits for its turn, as one whose rate is not used up would."""
     if pool is None:
         return False
     limits = pool.get_limits(tenant_of(entry.group))
-    return bool(limits.is_paused or limits.rate or (in_flight and (limits.concurrency or pool.zone_concurrency)))
+    may_be_full = in_flight and (limits.concurrency or pool.zone_concurrency)
+    return bool(limits.is_paused or (is_paced and limits.rate) or may_be_full)

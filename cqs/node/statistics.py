@@ -29,6 +29,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from cqs.cache.holds import find_holds
 from cqs.cache.interface import SURVEYED_MAX, Counts, Residency, ShardState, ShardSummary
 from cqs.cluster.home_status import read_homes, served_elsewhere
 from cqs.errors import CacheUnavailable, CqsError, ServiceUnavailable
@@ -224,24 +225,23 @@ def _admit(engine: Engine) -> None:
 
 
 async def survey(engine: Engine, queues: Sequence[Queue]) -> list[ShardSummary | None]:
-    """Counts these queues now, each over its readable shards, and records their depths. Returns a summary for each, or
-    None if the cache of one of its shards is unreachable. A queue of which the cache has lost a shard is absent, and
-    keeps its last depth. An empty one has a depth only if it has series."""
+    """Counts these queues now, each over its readable shards, and records their depths and holds. Returns a summary for
+    each, or None if the cache of one of its shards is unreachable. A queue of which the cache has lost a shard is
+    absent, and keeps its last depth. An empty one has a depth only if it has series."""
     shards = [shard for queue in queues for shard in queue.list_shards()]
     try:
         summaries, lost = await _survey_shards(engine, shards)
     except CacheUnavailable:
-        return [None] * len(queues)
+        summaries, lost = dict.fromkeys(shard.storage_id for shard in shards), set()
     found: list[ShardSummary | None] = []
     for queue in queues:
         readable = queue.list_readable()
         own = [summary for shard in readable if (summary := summaries[shard.storage_id]) is not None]
-        if len(own) < len(readable):
-            found.append(None)
-            continue
-        is_lost = any(shard.storage_id in lost for shard in readable)
-        found.append(own[0] if len(own) == 1 else _combine(own, is_lost))
-        if is_lost or any(one.state.residency is Residency.INITIALIZING for one in own):
+        is_reached, is_lost = len(own) == len(readable), any(shard.storage_id in lost for shard in readable)
+        is_counted = is_reached and not (is_lost or any(one.state.residency is Residency.INITIALIZING for one in own))
+        found.append((own[0] if len(own) == 1 else _combine(own, is_lost)) if is_reached else None)
+        _record_holds(engine, queue, own if is_counted else None)
+        if not is_counted:
             continue
         if (
             any(shard in engine.coherence.activity for shard in readable)
@@ -251,6 +251,13 @@ async def survey(engine: Engine, queues: Sequence[Queue]) -> list[ShardSummary |
         else:
             engine.metrics.depths.forget(queue.uid)
     return found
+
+
+def _record_holds(engine: Engine, queue: Queue, shards: Sequence[ShardSummary] | None) -> None:
+    if holds := find_holds(queue, shards, engine.clock.now_ms()):
+        engine.metrics.depths.holds[queue.uid] = holds
+    else:
+        engine.metrics.depths.holds.pop(queue.uid, None)
 
 
 async def _survey_shards(engine: Engine, shards: Sequence[Queue]) -> tuple[dict[int, ShardSummary | None], set[int]]:
@@ -340,6 +347,11 @@ async def snapshot(engine: Engine, *, is_public: bool = False) -> Snapshot:
         gauges[d.TOPIC_KEPT] = {(key.account, key.name): count for key, count in metrics.kept_copies.items()}
         queues = filter(None, (engine.registry.of_uid(depth.uid) for depth in depths))
         gauges[d.QUEUE_PAUSED] = {(one.account, one.name): one.is_paused(now_ms) for one in queues}
+        gauges[d.QUEUE_HELD_BACK] = {
+            (depth.name.account, depth.name.name, hold.value): is_held
+            for depth in depths
+            for hold, is_held in metrics.depths.holds.get(depth.uid, {}).items()
+        }
         gauges |= tenants.build_gauges(depths, {} if is_public else metrics.rankings, now_ms)
     return Snapshot(now_ms=now_ms, depths=depths, watched=reported, gauges=gauges, topics=metrics.topics.list_all())
 

@@ -403,6 +403,7 @@ groups:
       - alert: CqsInFlightNearLimit
         expr: >-
           cqs_messages_in_flight > 0.8 * 120000
+          unless on (account, queue) cqs_queue_held_back{limit="concurrency"}
         for: 5m
         labels:
           severity: warning

@@ -141,6 +141,7 @@ class _Pages:
                 recent=whole.queues.get(key, _NO_TRAFFIC),
                 counts=depth.counts,
                 waiting=whole.waiting.get(key, 0),
+                holds=metrics.depths.holds.get(depth.uid, {}),
                 now_ms=now_ms,
             )
             yield queue_bean(depth.name, facts, whole.buckets.get(key, []))

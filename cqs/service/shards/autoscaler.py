@@ -54,7 +54,8 @@ def build_loop(engine: Engine) -> Loop:
 def report_load(engine: Engine) -> None:
     """Ends this node's period of measurement. The other nodes learn its load at the next heartbeat."""
     for queue in engine.registry.list_with_layout():
-        engine.meter.count_listeners(queue, engine.waiters.count(queue.uid))
+        if not queue.is_limited:  # More shards would serve none of the receives that wait for a limit.
+            engine.meter.count_listeners(queue, engine.waiters.count(queue.uid))
     engine.cluster.membership.report_load(engine.meter.end_period())
 
 

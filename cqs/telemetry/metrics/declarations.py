@@ -212,6 +212,12 @@ QUEUE_PAUSED = _depth(
     "queue_paused",
     "1 while the queue is paused. If queue_series is used up, 20 more paused queues still get this series.",
 )
+QUEUE_HELD_BACK = _depth(
+    "queue_held_back",
+    "1 while a limit holds the queue back (only limits that are set). The label limit is rate, concurrency, backoff or "
+    "max-messages, or cache while a rate or a concurrency can't be counted.",
+    labels=(*QUEUE_LABELS, "limit"),
+)
 QUEUE_STALLED = _declare(
     "cqs_stalled_seconds",
     Kind.GAUGE,

@@ -8,6 +8,7 @@ from collections.abc import Collection
 
 import msgspec
 
+from cqs.cache.holds import Hold
 from cqs.cache.interface import Counts
 from cqs.model.queue import QueueName
 
@@ -56,6 +57,8 @@ class Depths:
         """Queues that hold messages."""
         self.stored_oldest_ms: dict[int, int] = {}
         """By storage id, the sent time of the oldest message that `cqs.node.ages` has found in the store."""
+        self.holds: dict[int, dict[Hold, bool]] = {}
+        """By uid, the limits of each queue that has any, and whether they held it back at the last attempt to count."""
         self.sampled_ms = 0
         """When the last pass over the queues ended; 0 = none has ended yet."""
 
@@ -80,6 +83,7 @@ class Depths:
         """Forgets deleted queues."""
         for uid in [uid for uid in self._by_uid if uid not in uids]:
             self.forget(uid)
+        self.holds = {uid: holds for uid, holds in self.holds.items() if uid in uids}
 
     def forget(self, uid: int) -> None:
         self._by_uid.pop(uid, None)

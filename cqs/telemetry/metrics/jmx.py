@@ -15,6 +15,7 @@ from prometheus_client.core import Metric as Family
 from prometheus_client.core import UnknownMetricFamily
 from prometheus_client.registry import Collector
 
+from cqs.cache.holds import Hold
 from cqs.cache.interface import Counts
 from cqs.model.identity import DEFAULT_ACCOUNT
 from cqs.model.queue import QueueName
@@ -36,6 +37,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     waiting: int
     now_ms: int
     store_saturation: float = 0.0
+    holds: Mapping[Hold, bool] = {}
 
 
 class Attribute(msgspec.Struct, frozen=True):
@@ -76,6 +78,8 @@ QUEUE_ATTRIBUTES: tuple[Attribute, ...] = (
     Attribute("HiddenMessages", "Messages in flight.", lambda facts: facts.counts.in_flight),
     Attribute("VisibleMessages", "Messages available for receiving.", lambda facts: facts.counts.ready),
     Attribute("DelayedMessages", "Delayed messages that are not available yet.", lambda facts: facts.counts.delayed),
+    Attribute("HeldBackBy", "The limits that are 1 in `cqs_queue_held_back`, as text with commas between them.",
+              lambda facts: ",".join(hold for hold, is_held in facts.holds.items() if is_held)),
     Attribute("Redeliveries", "Deliveries after a message's first.", _recent("redelivered")),
     Attribute("MeanWaitTime", "Mean seconds from send to first receive, without any delay.",
               lambda facts: compute_mean_s(facts.recent, "waited_ms", "first_receives")),
@@ -93,7 +97,7 @@ QUEUE_ATTRIBUTES: tuple[Attribute, ...] = (
     Attribute("NumberOfLongPollReceivesForQueue", "Long polls waiting on this node.",
               lambda facts: facts.waiting, True),
 )  # fmt: skip
-_QUEUE_ONLY = ("NumberOfLongPollReceivesForQueue", "MaxWaitTime", "MaxProcessingTime")
+_QUEUE_ONLY = ("NumberOfLongPollReceivesForQueue", "MaxWaitTime", "MaxProcessingTime", "HeldBackBy")
 NODE_ATTRIBUTES: tuple[Attribute, ...] = (
     *(one for one in QUEUE_ATTRIBUTES if one.name not in _QUEUE_ONLY),
     Attribute("StoreSaturation", "The highest `cqs_store_saturation_ratio` of the node's workers.",
