@@ -330,7 +330,11 @@ CASES = {
         {10: [], 30: [ORDERS], 50: []},
     ),
     "CqsInFlightNearLimit": Case(
-        {f"cqs_messages_in_flight{{{ORDERS}}}": "100000x10 90000"},
+        {
+            f"cqs_messages_in_flight{{{ORDERS}}}": "100000x10 90000",
+            'cqs_messages_in_flight{account="1", queue="wide"}': "100000x11",
+            'cqs_queue_held_back{account="1", queue="wide", limit="concurrency"}': "0x11",
+        },
         {10: [ORDERS], 11: []},
     ),
     "CqsShardsAtCap": Case(

@@ -2,7 +2,6 @@
 
 import pytest
 
-from cqs.model.queue import Redrive
 from cqs.node import statistics
 from cqs.service import revisibility, tags
 from cqs.service.delete import delete
@@ -137,6 +136,7 @@ async def test_receives_that_wait_for_a_rate_are_no_load():
 async def test_workers_retry_gets_no_back_off():
     bench, queue = await create("pool", {"cqs:backoff": "10m-15m"}, 1)
     (one,) = await bench.receive(queue)
-    await leases.change(bench.engine, queue, [leases.Change(leases.Kind.REQUEUE, one.receipt, 5_000)])
+    change = leases.Change(receipt=bench.receipt(queue, one), kind=leases.Kind.REQUEUE, for_ms=5_000)
+    await leases.change(bench.engine, queue, [change])
     await pass_ms(bench, 5_000)
     assert await bench.bodies(queue) == ["0"]

@@ -1,7 +1,6 @@
 """`cqs receive`: receives messages, like a consumer."""
 
 import sys
-from contextlib import suppress
 
 import click
 
@@ -10,8 +9,6 @@ from cqs.cli.commands.parameters import Seconds
 from cqs.cli.commands.pause_notice import find_pause_end, warn_if_paused
 from cqs.cli.commands.server_command import Session, server_command
 from cqs.cli.commands.tags import read_tags
-from cqs.client import CallFailed
-from cqs.client.optional import optional_calls
 from cqs.model.limits import RECEIVE_COUNT_MAX, WAIT_S_MAX
 from cqs.model.options.table import CONCURRENCY, DELIVERY, RATE
 from cqs.util.terminal import escape_text
@@ -69,11 +66,9 @@ def command(
 def _explain_nothing(session: Session, queue: str, url: str) -> str:
     if find_pause_end(session, url):
         return f"no messages: {queue} is paused"
-    with suppress(CallFailed), optional_calls():
-        tags = read_tags(session.client, url) or {}
-        if limits := [one.name for one in (RATE, CONCURRENCY) if one.find(tags)]:
-            return f"no messages: {' or '.join(limits)} may be holding some back"
-    return "no messages"
+    tags = read_tags(session.client, url) or {}
+    limits = " or ".join(one.name for one in (RATE, CONCURRENCY) if one.find(tags))
+    return f"no messages: {limits} may be holding some back" if limits else "no messages"
 
 
 def _is_screen() -> bool:
