@@ -20,7 +20,6 @@ import msgspec
 
 from cqs.errors import OverLimit, QueueDoesNotExist
 from cqs.model import limits
-from cqs.model.pool import tenant_of
 from cqs.model.queue import Queue
 from cqs.model.sharding.routing import is_routed_by_group
 from cqs.service import message_rules
@@ -136,8 +135,8 @@ async def receive_for_all(
         engine.metrics.unserved.record(queue, engine.clock.monotonic_s())
         return {}
     engine.metrics.unserved.by_uid.pop(queue.uid, None)
-    if queue.layout is not None and not polled.is_from_store and not _may_have_paused(engine, queue, asked_ms):
-        first = (one.message for one in deliveries if _is_timed(queue, one))
+    if queue.layout is not None and not polled.is_from_store and not _may_be_held_up(engine, queue, asked_ms):
+        first = (one.message for one in deliveries if one.received.receive_count == 1)
         engine.meter.time_deliveries(queue, deliveries[0].shard, first, asked_ms)
     if count == 1:  # A repeated attempt gets all that its first got, however many it asks for.
         return {0: deliveries}
@@ -218,16 +217,9 @@ def get_current(engine: Engine, queue: Queue) -> Queue:
     return current
 
 
-def _is_timed(queue: Queue, delivery: Delivery) -> bool:
-    """Returns whether a delivery's wait says something about its shard's load: it is a first one, under no limit."""
-    received, pool = delivery.received, queue.pool
-    is_limited = queue.is_limited or (pool is not None and pool.is_limited(tenant_of(received.group)))
-    return received.receive_count == 1 and not is_limited
-
-
-def _may_have_paused(engine: Engine, queue: Queue, asked_ms: int) -> bool:
-    """Returns whether a pause may have held up a receive, whose wait then says nothing about the shard's load."""
-    return queue.is_paused(asked_ms) or engine.registry.get_newest(queue).version != queue.version
+def _may_be_held_up(engine: Engine, queue: Queue, asked_ms: int) -> bool:
+    """Returns whether a pause or a limit may have held up a receive, whose wait then says nothing about the load."""
+    return queue.is_limited or queue.is_paused(asked_ms) or engine.registry.get_newest(queue).version != queue.version
 
 
 def _is_known_empty(engine: Engine, queue: Queue, request: ReceiveRequest) -> bool:

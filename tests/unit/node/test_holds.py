@@ -115,8 +115,8 @@ async def test_limit_hides_no_message_that_always_fails(control):
     assert all(one == {"orders": 1} for one in seen[20 * 4 :])
 
 
-@pytest.mark.parametrize("limit", [{"cqs:rate": "1"}, {"cqs:pool": "true", "cqs:tenant-rate": "1"}], ids=str)
-async def test_wait_for_a_rate_is_no_latency(limit):
+@pytest.mark.parametrize("limit", LIMITS, ids=str)
+async def test_wait_for_a_limit_is_no_latency(limit):
     bench, queue = await create("standard", {"cqs:shards": "1-4"} | limit)
     assert await take_all(bench, queue)
     assert not any(one.timed for one in bench.engine.meter._tallies[queue.uid].shards.values())
@@ -136,7 +136,8 @@ async def test_receives_that_wait_for_a_rate_are_no_load():
 async def test_workers_retry_gets_no_back_off():
     bench, queue = await create("pool", {"cqs:backoff": "10m-15m"}, 1)
     (one,) = await bench.receive(queue)
-    change = leases.Change(receipt=bench.receipt(queue, one), kind=leases.Kind.REQUEUE, for_ms=5_000)
+    receipt = bench.engine.receipts.read(one.handle, queue.uid)
+    change = leases.Change(receipt=receipt, kind=leases.Kind.REQUEUE, for_ms=5_000)
     await leases.change(bench.engine, queue, [change])
     await pass_ms(bench, 5_000)
     assert await bench.bodies(queue) == ["0"]

@@ -204,6 +204,12 @@ async def test_empty_queue_is_told_beside_the_output(shell: Shell) -> None:
     assert (received.exit_code, received.stdout, received.stderr) == (0, "", "no messages\n")
 
 
+async def test_empty_receive_names_a_limit(shell: Shell) -> None:
+    await shell.run("set", "orders", "-t", "cqs:rate=1")
+
+    assert (await shell.run("receive", "orders")).stderr == "no messages: cqs:rate may be holding some back\n"
+
+
 async def test_table_shows_no_character_that_moves_the_cursor(shell: Shell) -> None:
     await shell.node.bench.send(shell.node.world.standard, "evil\u202e\tbody\x7f")
 
