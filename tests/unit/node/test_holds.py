@@ -3,13 +3,13 @@
 import pytest
 
 from cqs.node import statistics
-from cqs.service import revisibility, tags
+from cqs.service import tags
 from cqs.service.delete import delete
 from cqs.service.pools import leases
 from cqs.service.shards.autoscaler import report_load
 from cqs.telemetry.metrics.declarations import QUEUE_HELD_BACK
 from tests.protocol.measured import measured, measured_bench
-from tests.support.engine import ended, make_bench
+from tests.support.engine import ended
 from tests.unit.node.test_failing import run
 from tests.unit.node.watching import HOUR_MS, ask, make_takes_empty
 from tests.unit.service.test_flow_control import create, kinds, pass_ms, take_all, wait_on
