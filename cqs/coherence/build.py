@@ -81,6 +81,7 @@ class Coherence:
     pools: Pools
     transfer: Transfer
     dead_letters: DeadLetters
+    archive: Archive
     router: ShardRouter
     retries: Retries
     # The queues, and what the cache and the store have of them.

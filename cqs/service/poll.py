@@ -175,7 +175,7 @@ async def _poll_any_shard(
 ) -> Polled:
     """Polls the shards of a queue until one delivers. A short poll gives up when others were faster on a shard that had
     messages. A waiting one tries all such shards, since only its take registers it there. A retry must first find the
-    shard of its attempt. Under a limit, the first shard is drawn, since refused polls would upset any turns."""
+    shard of its attempt."""
     router = engine.coherence.router
 
     async def ask(shard: Queue) -> Polled:
@@ -185,8 +185,6 @@ async def _poll_any_shard(
         return polled
 
     first = None if take.request_id or take.retry else router.pick(queue, woken_for)
-    if first is not None and queue.is_limited:
-        first = queue.with_shard(engine.rng.randrange(queue.readable_count))
     result = Polled([]) if first is None else await ask(first)
     if result.deliveries or result.superseded or will_wait or _is_queue_held(result):
         return result

@@ -135,7 +135,7 @@ async def receive_for_all(
         engine.metrics.unserved.record(queue, engine.clock.monotonic_s())
         return {}
     engine.metrics.unserved.by_uid.pop(queue.uid, None)
-    if queue.layout is not None and not polled.is_from_store and not _may_have_paused(engine, queue, asked_ms):
+    if queue.layout is not None and not polled.is_from_store and not _may_be_held_up(engine, queue, asked_ms):
         first = (one.message for one in deliveries if one.received.receive_count == 1)
         engine.meter.time_deliveries(queue, deliveries[0].shard, first, asked_ms)
     if count == 1:  # A repeated attempt gets all that its first got, however many it asks for.
@@ -217,9 +217,9 @@ def get_current(engine: Engine, queue: Queue) -> Queue:
     return current
 
 
-def _may_have_paused(engine: Engine, queue: Queue, asked_ms: int) -> bool:
-    """Returns whether a pause may have held up a receive, whose wait then says nothing about the shard's load."""
-    return queue.is_paused(asked_ms) or engine.registry.get_newest(queue).version != queue.version
+def _may_be_held_up(engine: Engine, queue: Queue, asked_ms: int) -> bool:
+    """Returns whether a pause or a limit may have held up a receive, whose wait then says nothing about the load."""
+    return queue.is_limited or queue.is_paused(asked_ms) or engine.registry.get_newest(queue).version != queue.version
 
 
 def _is_known_empty(engine: Engine, queue: Queue, request: ReceiveRequest) -> bool:

@@ -128,7 +128,7 @@ def test_message_operations_use_only_the_write_path_and_the_read_path(operation)
         "send": {"write_path", "fifo_path", "retries"},
         "receive": {"read_path"},
         "poll": {"read_path", "pop_path"},
-        "delete": {"write_path", "lease_path"},
+        "delete": {"write_path", "lease_path", "archive"},
         "visibility": {"lease_path"},
     }
     assert of_coherence - {"router"} == paths[operation]

@@ -53,8 +53,11 @@ class ShardRouter(Mechanism):
         return numbers
 
     def pick(self, queue: Queue, woken_for: int | None = None) -> Queue | None:
-        """Returns the shard that a receive asks first, without a cache call, or None if it must call `find_ready`."""
+        """Returns the shard that a receive asks first, without a cache call, or None if it must call `find_ready`.
+        Under a limit, the shard is drawn, since the polls that get nothing could keep one shard from its turns."""
         number = self.waiters.ready_shards.pick(queue) if woken_for is None else woken_for
+        if number is not None and queue.is_limited:
+            number = self.shared.rng.randrange(queue.readable_count)
         return None if number is None else queue.with_shard(number)
 
     async def find_ready(self, queue: Queue, request: TakeRequest, woken_for: int | None = None) -> list[Queue]:

@@ -10,7 +10,7 @@ from cqs.cli.commands.pause_notice import find_pause_end, warn_if_paused
 from cqs.cli.commands.server_command import Session, server_command
 from cqs.cli.commands.tags import read_tags
 from cqs.model.limits import RECEIVE_COUNT_MAX, WAIT_S_MAX
-from cqs.model.options.table import DELIVERY
+from cqs.model.options.table import CONCURRENCY, DELIVERY, RATE
 from cqs.util.terminal import escape_text
 
 
@@ -55,12 +55,20 @@ def command(
         if not messages:
             warn_if_paused(session, url)
     elif not messages:
-        click.echo(f"no messages: {queue} is paused" if find_pause_end(session, url) else "no messages", err=True)
+        click.echo(_explain_nothing(session, queue, url), err=True)
     for message in messages:
         if not session.is_json:
             click.echo(escape_text(message["Body"]) if _is_screen() else message["Body"])
         if is_deleting:
             client.call("DeleteMessage", QueueUrl=url, ReceiptHandle=message["ReceiptHandle"])
+
+
+def _explain_nothing(session: Session, queue: str, url: str) -> str:
+    if find_pause_end(session, url):
+        return f"no messages: {queue} is paused"
+    tags = read_tags(session.client, url) or {}
+    limits = " or ".join(one.name for one in (RATE, CONCURRENCY) if one.find(tags))
+    return f"no messages: {limits} may be holding some back" if limits else "no messages"
 
 
 def _is_screen() -> bool:

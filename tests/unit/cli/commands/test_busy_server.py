@@ -7,7 +7,6 @@ from collections import Counter
 import pytest
 from structlog.testing import capture_logs
 
-from cqs.cli.commands.messages import peek
 from cqs.cli.commands.retrying import RetryingClient
 from cqs.cli.transfer import topic_calls
 from cqs.client import CallFailed, Client, Keys
@@ -156,7 +155,7 @@ async def test_peek_keeps_no_earlier_page_and_passes_empty_ones(shell, monkeypat
         return page
 
     monkeypatch.setattr(Client, "call", watch)
-    monkeypatch.setattr(peek, "PAGE_MAX", 2)
+    monkeypatch.setattr("cqs.cli.commands.messages.selection.PAGE_MAX", 2)
 
     assert "body19" in await shell.text("peek", "orders", "-n", "100", "-o", form)
     assert max(held) <= 4
