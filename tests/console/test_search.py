@@ -53,7 +53,8 @@ def forget_events(desk):
 
 @pytest.mark.parametrize("is_remembered", [True, False])
 async def test_the_search_field_leads_to_an_archived_message(desk, is_remembered):
-    (sent,) = await put_away(desk.bench, *await make_archived(desk.bench), "order 7")
+    billing, _ = await make_archived(desk.bench)
+    (sent,) = await put_away(desk.bench, billing, "order 7")
     if not is_remembered:
         forget_events(desk)
 
@@ -66,8 +67,8 @@ async def test_the_search_field_leads_to_an_archived_message(desk, is_remembered
 
 @pytest.mark.parametrize("which", ["all", "matching"])
 async def test_the_first_id_leads_through_a_redrive_and_then_to_the_time_line(desk, which):
-    billing, archive = await make_archived(desk.bench)
-    (sent,) = await put_away(desk.bench, billing, archive, "order 7")
+    billing, _ = await make_archived(desk.bench)
+    (sent,) = await put_away(desk.bench, billing, "order 7")
     await desk.post(f"{ARCHIVE}/redrive", which=which, text="order")
     await (carry_out(desk.bench) if which == "all" else job_ended(desk))
 
@@ -83,11 +84,11 @@ async def test_the_first_id_leads_through_a_redrive_and_then_to_the_time_line(de
 
 @pytest.mark.parametrize(("is_remembered", "raw"), [(True, ["Ready in raw"]), (False, [])])
 async def test_the_id_of_a_publish_leads_to_its_copies(desk, is_remembered, raw):
-    billing, archive = await make_archived(desk.bench)
+    billing, _ = await make_archived(desk.bench)
     await desk.bench.create("raw")
     topic = CompiledTopic(await make_topic(desk.bench.engine, "events", {"billing": {}, "raw": RAW}))
     (published,) = await publish(desk.bench.engine, topic, [Notification(message="x")], Origin(Mode.OPEN, "http://x"))
-    await archive_all(desk.bench, billing, archive)
+    await archive_all(desk.bench, billing)
     if not is_remembered:
         forget_events(desk)
 
@@ -148,9 +149,9 @@ async def test_the_journal_leads_from_a_publish_through_moves_that_the_node_has_
 
 
 async def test_a_range_of_an_archive_is_listed_counted_and_replayed(desk):
-    billing, archive = await make_archived(desk.bench, "billing.fifo")
+    billing, _ = await make_archived(desk.bench, "billing.fifo")
     for bodies in (["a0"], ["a1", "b1", "a2"], ["a3"]):
-        await put_away(desk.bench, billing, archive, *bodies)
+        await put_away(desk.bench, billing, *bodies)
     until = write_moment(desk.bench.clock.now_ms() - MINUTE_MS, UTC)
     query = urlencode({"since": "150s", "until": until, "from": "billing.fifo"})
 
@@ -170,8 +171,8 @@ async def test_a_range_of_an_archive_is_listed_counted_and_replayed(desk):
     ("fields", "told"), [({"since": "noon"}, "since: it needs a time"), ({"since": "1m", "until": "2m"}, "is after")]
 )
 async def test_times_that_select_nothing_sensible_move_nothing(desk, fields, told):
-    billing, archive = await make_archived(desk.bench)
-    await put_away(desk.bench, billing, archive, "a")
+    billing, _ = await make_archived(desk.bench)
+    await put_away(desk.bench, billing, "a")
 
     assert told in (await desk.post(f"{ARCHIVE}/redrive", fields, which="matching")).words
     assert desk.console.jobs.in_account(ACCOUNT) == []

@@ -15,16 +15,14 @@ async def make_archived(bench, name="billing", archive_name="archive", **tags):
     return await bench.create(name, {"cqs:archive": archive.name, **tags}), archive
 
 
-async def archive_all(bench, queue, archive):
-    """Moves the queue's ready messages as their deletes do."""
+async def archive_all(bench, queue):
+    """Deletes the queue's ready messages, which moves them to its archive."""
     found, _ = await peek.collect(bench.engine, queue, [State.READY])
     for one in found:
-        shard = queue.with_shard(one.shard)
-        entry = await peek.look_up(bench.engine, shard, one.message.address)
-        await bench.engine.coherence.dead_letters.move(shard, archive, [entry], {})
+        await bench.engine.coherence.archive.delete(queue.with_shard(one.shard), [one.message.address])
 
 
-async def put_away(bench, queue, archive, *bodies, attributes=()):
+async def put_away(bench, queue, *bodies, attributes=()):
     """Sends and archives each body in the group of its first letter, and lets a minute pass. Returns the ids."""
     sent = []
     for body in bodies:
@@ -32,7 +30,7 @@ async def put_away(bench, queue, archive, *bodies, attributes=()):
         sent.append(
             await send(bench.engine, queue, MessageInput(body, attributes, None, None, body[0], dedup_id), "me")
         )
-    await archive_all(bench, queue, archive)
+    await archive_all(bench, queue)
     bench.clock.advance_ms(MINUTE_MS)
     return [one.message_id for one in sent]
 

@@ -24,9 +24,9 @@ async def shell():
 async def billing(shell, monkeypatch):
     """Has archived a0, then a1 and b1, then a2, in the last three minutes."""
     monkeypatch.setattr(redrive, "POLL_S", 0.01)
-    billing, archive = await make_archived(shell.node.bench, "billing.fifo")
+    billing, _ = await make_archived(shell.node.bench, "billing.fifo")
     for bodies in (["a0"], ["a1", "b1"], ["a2"]):
-        await put_away(shell.node.bench, billing, archive, *bodies)
+        await put_away(shell.node.bench, billing, *bodies)
     return billing
 
 

@@ -15,6 +15,7 @@ from cqs.service import peek
 from cqs.service.engine import Tuning
 from cqs.service.moves import runner, tasks
 from cqs.service.moves.selected import Selected
+from cqs.service.tags import tag
 from cqs.store.interface import Move, MoveStatus, MoveTask
 from tests.support.archives import MINUTE_MS, archive_all, list_bodies, make_archived, put_away
 from tests.support.engine import make_bench
@@ -40,10 +41,10 @@ async def start(bench, archive, rate=0, **conditions):
 )
 async def test_a_range_of_times_goes_back_with_its_groups_and_in_its_order(bench, name, tags):
     billing, archive = await make_archived(bench, name, **tags)
-    await put_away(bench, billing, archive, "a0", "b0")
+    await put_away(bench, billing, "a0", "b0")
     since_ms = bench.clock.now_ms()
-    await put_away(bench, billing, archive, "a1", "b1", "a2")
-    await put_away(bench, billing, archive, "a3")
+    await put_away(bench, billing, "a1", "b1", "a2")
+    await put_away(bench, billing, "a3")
 
     await start(bench, archive, since_ms=since_ms, until_ms=since_ms + MINUTE_MS)
     await carry_out(bench)
@@ -59,10 +60,10 @@ async def test_a_range_of_times_goes_back_with_its_groups_and_in_its_order(bench
 @both_types
 async def test_matches_beyond_the_window_are_found_without_reading_the_others(bench, name, monkeypatch):
     billing, archive = await make_archived(bench, name)
-    await put_away(bench, billing, archive, *(f"a-early{n}" for n in range(60)))
+    await put_away(bench, billing, *(f"a-early{n}" for n in range(60)))
     since_ms, wanted = bench.clock.now_ms(), [f"a{n}" for n in range(27)]
-    await put_away(bench, billing, archive, *wanted)
-    await put_away(bench, billing, archive, *(f"a-late{n}" for n in range(60)))
+    await put_away(bench, billing, *wanted)
+    await put_away(bench, billing, *(f"a-late{n}" for n in range(60)))
     within = Filter(since_ms=since_ms, until_ms=since_ms + MINUTE_MS)
     monkeypatch.setattr(bench.store, "read", read := AsyncMock(wraps=bench.store.read))
 
@@ -82,8 +83,8 @@ async def test_matches_beyond_the_window_are_found_without_reading_the_others(be
 async def test_a_shared_archive_is_selected_by_source_text_or_attribute(bench, conditions):
     billing, archive = await make_archived(bench)
     other = await bench.create("other", {"cqs:archive": archive.name})
-    await put_away(bench, other, archive, "blue")
-    await put_away(bench, billing, archive, "red", attributes=(Attribute("k", "String", b"v"),))
+    await put_away(bench, other, "blue")
+    await put_away(bench, billing, "red", attributes=(Attribute("k", "String", b"v"),))
 
     await start(bench, archive, **conditions)
     await carry_out(bench)
@@ -94,13 +95,13 @@ async def test_a_shared_archive_is_selected_by_source_text_or_attribute(bench, c
 @both_types
 async def test_a_whole_archive_is_replayed_once_although_its_messages_come_back(bench, name):
     billing, archive = await make_archived(bench, name)
-    await put_away(bench, billing, archive, "a1", "a2", "b1")
+    await put_away(bench, billing, "a1", "a2", "b1")
     handle, replayed = await tasks.start(bench.engine, archive.arn, "", 1), []
 
     for _ in range(4):  # Each step begins anew, as after a restart.
         await runner.step(bench.engine, handle)
         replayed += await list_bodies(bench, billing)
-        await archive_all(bench, billing, archive)
+        await archive_all(bench, billing)
     selected = Selected()
     while await runner.step(bench.engine, handle, selected=selected) is not None:
         pass
@@ -129,7 +130,7 @@ async def test_a_fifo_archive_is_replayed_by_sequence_if_the_addresses_disagree(
 @pytest.mark.parametrize(("text", "moved", "status"), [("x", ["bx"], "FAILED"), ("2", ["ax2"], "COMPLETED")])
 async def test_only_a_match_in_flight_holds_back_its_group(bench, text, moved, status):
     billing, archive = await make_archived(bench, "billing.fifo")
-    await put_away(bench, billing, archive, "ax1", "ax2", "bx")
+    await put_away(bench, billing, "ax1", "ax2", "bx")
     await bench.receive(archive, 1)
 
     await start(bench, archive, text=text)
@@ -140,7 +141,7 @@ async def test_only_a_match_in_flight_holds_back_its_group(bench, text, moved, s
 
 async def test_a_step_that_fails_loses_no_match(bench):
     billing, archive = await make_archived(bench)
-    await put_away(bench, billing, archive, "a1", "a2")
+    await put_away(bench, billing, "a1", "a2")
     await start(bench, archive, text="a")
     bench.store.fail("move", StoreUnavailable())
 
@@ -152,7 +153,7 @@ async def test_a_step_that_fails_loses_no_match(bench):
 
 async def test_a_version_without_scopes_would_move_nothing(bench):
     billing, archive = await make_archived(bench)
-    await put_away(bench, billing, archive, "a1", "b1")
+    await put_away(bench, billing, "a1", "b1")
     await start(bench, archive, text="b", since_ms=1)
     stored = msgspec.json.decode(msgspec.json.encode(newest(bench, archive)))
     assert msgspec.convert(stored, MoveTask) == newest(bench, archive)
@@ -190,10 +191,38 @@ async def test_the_shards_of_an_archive_are_replayed_in_one_order(bench, name):
     billing = await bench.create(name, {"cqs:archive": archive.name})
     bodies = [f"{group}{n}" for n in range(2) for group in "abcdef"]
     for body in bodies:
-        await put_away(bench, billing, archive, body)
+        await put_away(bench, billing, body)
     assert len(archive.list_readable()) == 3
 
     await start(bench, archive)
     await carry_out(bench)
 
     assert (await list_bodies(bench, billing), newest(bench, archive).moved) == (bodies, len(bodies))
+
+
+async def test_a_pool_gets_back_every_message_that_had_one_key(bench):
+    billing, archive = await make_archived(bench, **{"cqs:pool": "true"})
+    for body in ("a1", "a2"):
+        await put_away(bench, billing, body, attributes=(Attribute("cqs.key", "String", b"k"),))
+
+    await start(bench, archive)
+    await carry_out(bench)
+
+    assert await bench.drain(billing) == ["a1", "a2"]
+
+
+@both_types
+async def test_a_replay_ignores_the_archives_limits_and_goes_on_in_order_after_a_full_queue(bench, name):
+    billing, archive = await make_archived(bench, name, **{"cqs:max-messages": "2"})
+    await tag(bench.engine, archive, {"cqs:rate": "0.1", "cqs:concurrency": "1", "cqs:max-messages": "1"})
+    for body in ("a1", "a2", "a3"):
+        await put_away(bench, billing, body)
+    until_ms, results = bench.clock.now_ms(), []
+
+    for _ in range(2):
+        await start(bench, archive, until_ms=until_ms)
+        await carry_out(bench)
+        results.append((newest(bench, archive).status, await list_bodies(bench, billing)))
+        await archive_all(bench, billing)
+
+    assert results == [(MoveStatus.FAILED, ["a1", "a2"]), (MoveStatus.COMPLETED, ["a3"])]
