@@ -21,6 +21,7 @@ import re
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
+from itertools import batched
 
 import msgspec
 import structlog
@@ -37,7 +38,7 @@ from cqs.model.message import SEALED_BODY, Attribute, Message
 from cqs.model.queue import Queue
 from cqs.model.sharding.shard import Shard
 from cqs.store.global_store import GlobalStore
-from cqs.store.interface import Claim, Move, Store, Wanted
+from cqs.store.interface import READ_AT_ONCE, Claim, Move, Store, Wanted
 from cqs.telemetry.metrics.timed import wrapped
 from cqs.util.clock import Clock, SystemClock
 
@@ -183,7 +184,8 @@ class _SealedStore:
         return [_seal(self.keys, queue.storage_id, one) for one in messages]
 
     async def move(self, source: Queue, target: Queue, moves: Sequence[Move]) -> list[Message]:
-        if not ((self.sealing.covers(source) or self.sealing.covers(target)) and await self.sealing.choose_key()):
+        is_asked = self.sealing.covers(source) or self.sealing.covers(target)
+        if not ((is_asked or await self._has_sealed(source, moves)) and await self.sealing.choose_key()):
             return await self.store.move(source, target, moves)
         plain = {one.message.address: one.message for one in moves}
         head = self.heads_in_doubt.get(addresses := frozenset(plain), self.keys.head)
@@ -195,6 +197,18 @@ class _SealedStore:
             raise
         self.heads_in_doubt.pop(addresses, None)
         return [plain[one.address] for one in moved]
+
+    async def _has_sealed(self, source: Queue, moves: Sequence[Move]) -> bool:
+        """Returns whether one of the messages is encrypted although its queue does not ask for that, as a dead letter
+        may be. The repeat of a move may find none of them in the source, so it follows the first attempt."""
+        if not self.keys.has_data_keys:
+            return False
+        if frozenset(one.message.address for one in moves) in self.heads_in_doubt:
+            return True
+        for part in batched((one.old_address for one in moves), READ_AT_ONCE, strict=False):
+            if any(map(_is_sealed, await self.read_sealed(source, part))):
+                return True
+        return False
 
     async def claim(self, queue: Queue, wanted: Sequence[Wanted], window_ms: int) -> list[Claim]:
         return await self.store.claim(queue, await self._hide_digests(queue, wanted), window_ms)

@@ -79,15 +79,17 @@ def test_a_dead_letter_stays_encrypted_in_redis_although_its_new_queue_did_not_a
 
 
 @needs("redis-server")
-def test_an_archived_message_stays_encrypted_although_its_archive_did_not_ask(tmp_path):
+def test_an_archived_message_stays_encrypted_through_archives_that_did_not_ask(tmp_path):
     with RedisProcess() as redis, Server(tmp_path, write_settings(tmp_path) | {"redis": redis.url}) as server:
-        server.call("CreateQueue", QueueName="kept")
+        server.call("CreateQueue", QueueName="last")
+        kept = server.call("CreateQueue", QueueName="kept", tags={"cqs:archive": "last"})["QueueUrl"]
         url = server.call("CreateQueue", QueueName="billing", Attributes=ASKS, tags={"cqs:archive": "kept"})["QueueUrl"]
         server.call("SendMessage", QueueUrl=url, MessageBody=MARK)
-        (message,) = server.receive("billing", WaitTimeSeconds=20)
-        server.call("DeleteMessage", QueueUrl=url, ReceiptHandle=message["ReceiptHandle"])
+        for name, source in (("billing", url), ("kept", kept)):
+            (message,) = server.receive(name, WaitTimeSeconds=20)
+            server.call("DeleteMessage", QueueUrl=source, ReceiptHandle=message["ReceiptHandle"])
 
-        assert [one["Body"] for one in server.receive("kept", WaitTimeSeconds=20)] == [MARK]
+        assert [one["Body"] for one in server.receive("last", WaitTimeSeconds=20)] == [MARK]
         assert find_traces(read_redis(redis.url)) == []
         assert not any(MARK.encode() in path.read_bytes() for path in tmp_path.rglob("*.db*"))
 
