@@ -29,6 +29,7 @@ class Answered(NamedTuple):
     group: str | None
     handle: str
     receipt: Receipt
+    receive_count: int
 
 
 class _Dispatcher(Dispatcher):
@@ -81,7 +82,7 @@ class Api:
             "VisibilityTimeout": request.visibility_ms // 1_000,
             "WaitTimeSeconds": request.wait_ms // 1_000,
             "ReceiveRequestAttemptId": request.attempt_id or None,
-            "AttributeNames": ["MessageGroupId"],
+            "AttributeNames": ["MessageGroupId", "ApproximateReceiveCount"],
         }
         before = await self.engine.coherence.registry_sync.find(name)
         output = await self._call("ReceiveMessage", name, members, headers)
@@ -92,9 +93,10 @@ class Api:
         await self._call("DeleteMessage", name, {"ReceiptHandle": handle}, headers)
 
     def _read_message(self, message: dict[str, Any], uids: list[int]) -> Answered:
-        handle, group = message["ReceiptHandle"], message.get("Attributes", {}).get("MessageGroupId")
+        handle, attributes = message["ReceiptHandle"], message["Attributes"]
+        group, count = attributes.get("MessageGroupId"), int(attributes["ApproximateReceiveCount"])
         receipt = next(filter(None, (self.engine.receipts.read(handle, uid) for uid in uids)))
-        return Answered(message["Body"], message["MessageId"], group, handle, receipt)
+        return Answered(message["Body"], message["MessageId"], group, handle, receipt, count)
 
     async def _call(
         self, action: str, name: QueueName, members: dict[str, Any], headers: Head, producer: str = ""

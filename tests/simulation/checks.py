@@ -79,7 +79,7 @@ def _may_be_lost_by_pop(history: History, send: Send) -> bool:
     return any(
         (
             _meets_fault(history, pop.began, pop.ended, pop.node, take.server, HOMES)
-            or _is_parted(history, pop.began, pop.ended)
+            or is_parted(history, pop.began, pop.ended)
         )
         and (not pop.is_answered or send.message_id in history.withheld)
         for take in history.takes[send.message_id]
@@ -104,14 +104,14 @@ def _find_expiry(history: History, send: Send) -> float:
 
 def find_popped_twice(history: History) -> Iterator[Violation]:
     """Nothing excuses it."""
-    for first, *others in _group(history.popped, lambda one: one.message_id).values():
+    for first, *others in group_by(history.popped, lambda one: one.message_id).values():
         for second in others:
             yield Violation(second.ended, "popped twice", (second.body,), f"{first}\n{second}")
 
 
 def find_returned(history: History) -> Iterator[Violation]:
     """No message is taken after its delete or purge was acknowledged."""
-    deletes = _group(history.deletes, lambda delete: delete.of.address)
+    deletes = group_by(history.deletes, lambda delete: delete.of.address)
     sends = {send.message_id: send for send in reversed(history.sends)}
     for one in history.deliveries:
         for delete in deletes[one.address]:
@@ -120,7 +120,7 @@ def find_returned(history: History) -> Iterator[Violation]:
         send = sends.get(one.message_id)
         for purge in history.purges if send is not None else ():
             is_purged = purge.queue == one.queue and send.ended < purge.began and purge.ended < one.taken
-            if is_purged and not _is_parted(history, purge.began, one.ended):
+            if is_purged and not is_parted(history, purge.began, one.ended):
                 yield Violation(one.ended, "returned after a purge", (one.body,))
 
 
@@ -134,19 +134,19 @@ def find_early(history: History) -> Iterator[Violation]:
 
 def find_duplicates(history: History) -> Iterator[Violation]:
     """No message is delivered while it is hidden, without a permitted cause."""
-    changes = _group(history.changes, lambda change: change.of.address)
-    for deliveries in _group(history.deliveries, lambda one: one.address).values():
+    changes = group_by(history.changes, lambda change: change.of.address)
+    for deliveries in group_by(history.deliveries, lambda one: one.address).values():
         for first, second in combinations(sorted(deliveries, key=lambda one: one.ended), 2):
             if first.number == second.number and _is_same_fill(first, second):
                 continue  # The retry of a receive with an attempt id.
             is_meeting = _is_hidden(history, first, second, changes[first.address]) and (
                 second.taken > first.ended or _is_hidden(history, second, first, changes[first.address])
             )
-            if is_meeting and not _is_excused(history, first, second, deliveries):
+            if is_meeting and not is_excused(history, first, second, deliveries):
                 yield Violation(second.ended, "delivered while hidden", (second.body,), f"{first}\n{second}")
 
 
-def _is_excused(history: History, first: Delivery, second: Delivery, deliveries: list[Delivery]) -> bool:
+def is_excused(history: History, first: Delivery, second: Delivery, deliveries: list[Delivery]) -> bool:
     """Only an earlier fault or purge makes the store serve; a change of the layout does not."""
     if not any(one.began <= second.ended for one in (*history.faults, *history.purges)):
         return False
@@ -169,7 +169,12 @@ def _is_same_fill(first: Delivery, second: Delivery) -> bool:
 
 
 def _is_hidden(history: History, held: Delivery, other: Call, changes: list) -> bool:
-    """Whether the lease of `held` still lasted when `other` was answered. Any handle of a message may shorten it."""
+    """Whether the lease of `held` still lasted when `other` was answered."""
+    return other.ended + history.skew_ms < find_lease_end(history, held, other, changes)
+
+
+def find_lease_end(history: History, held: Delivery, other: Call, changes: list) -> float:
+    """When the lease of `held` ends at the earliest, as `other` finds it. Any handle of a message may shorten it."""
     until = held.taken + held.visibility_ms
     for change in changes:
         is_in_time = held.ended + history.skew_ms < change.began and change.ended + history.skew_ms < until
@@ -179,7 +184,7 @@ def _is_hidden(history: History, held: Delivery, other: Call, changes: list) -> 
     for change in changes:
         if change.began <= other.ended and change.ended >= held.taken:
             until = min(until, change.began + change.timeout_ms)
-    return other.ended + history.skew_ms < until
+    return until
 
 
 def _may_duplicate(history: History, first: Delivery, second: Delivery) -> bool:
@@ -199,7 +204,7 @@ def find_overtaking(history: History) -> Iterator[Violation]:
     """A FIFO message is delivered only together with, or after the delete of, every earlier one of its group that is
     no dead letter and has not expired. That is order, and also one consumer at a time. A pop deletes what it takes."""
     fifo = [send for send in history.sends if send.queue.endswith(".fifo")]
-    sends, groups = {send.body: send for send in fifo}, _group(fifo, lambda send: (send.queue, send.group))
+    sends, groups = {send.body: send for send in fifo}, group_by(fifo, lambda send: (send.queue, send.group))
     # A retry after a purge tells the sender another id than that of the copy that is delivered.
     delivered = {one.body: one.message_id for one in reversed(history.deliveries)}
     gone = {}
@@ -221,7 +226,7 @@ def find_overtaking(history: History) -> Iterator[Violation]:
             if earlier.body in answered[one.receive] or gone.get(earlier.body, inf) <= one.ended:
                 continue
             is_purged = _may_be_purged(history, earlier, one.ended)
-            if earlier.message_id and not is_purged and not _is_parted(history, earlier.began, one.ended):
+            if earlier.message_id and not is_purged and not is_parted(history, earlier.began, one.ended):
                 yield Violation(one.ended, "overtook an earlier message of its group", (one.body, earlier.body))
 
 
@@ -232,7 +237,7 @@ def find_sent_twice(history: History) -> Iterator[Violation]:
         send = sends.get(one.body)
         if send is not None and send.message_id not in ("", one.message_id):
             is_purged = _may_be_purged(history, send, max(one.ended, send.ended))
-            if not is_purged and not _is_parted(history, send.began, send.ended):
+            if not is_purged and not is_parted(history, send.began, send.ended):
                 yield Violation(one.ended, "stored twice", (one.body,))
 
 
@@ -240,7 +245,7 @@ def find_second_copies(history: History) -> Iterator[Violation]:
     """A send that an SDK retries delivers one message, whose id it is told, even through the loss of the first
     attempt's node. An attempt that its retry has overtaken looks like a new call with the same id, and a message that
     has used up half of its retention answers no retry."""
-    deliveries = _group(history.deliveries, lambda one: one.body)
+    deliveries = group_by(history.deliveries, lambda one: one.body)
     for send in history.sends:
         if (
             len(send.attempts) < 2
@@ -263,7 +268,7 @@ def find_second_copies(history: History) -> Iterator[Violation]:
 
 def find_withheld(history: History) -> Iterator[Violation]:
     """The retry of a receive gets what its other attempts took, while that is hidden and nobody has touched it."""
-    touches = _group((*history.deletes, *history.changes), lambda one: one.of.address)
+    touches = group_by((*history.deletes, *history.changes), lambda one: one.of.address)
     for call in history.receives:
         missing = [at for at in sorted(call.answered.keys() - call.heard) if not _was_unloaded(history, call, at)]
         if not missing:
@@ -304,7 +309,7 @@ def _may_forget(history: History, call: Send | Receive, by_ms: float, needed: li
 
 def find_merged(history: History) -> Iterator[Violation]:
     """Calls that do not say that they are retries each make a message, however equal they are."""
-    deletes = _group(history.deletes, lambda one: one.of.body)
+    deletes = group_by(history.deletes, lambda one: one.of.body)
     for sends in history.equal_sends:
         message_ids, body = [one.message_id for one in sends if one.message_id], sends[0].body
         is_short = len({one.of.message_id for one in deletes[body]}) < len(message_ids)
@@ -314,10 +319,10 @@ def find_merged(history: History) -> Iterator[Violation]:
 
 def find_late_deletes(history: History) -> Iterator[Violation]:
     """A FIFO message is not deleted under the consumer that holds it, which would let another have the next one."""
-    deliveries = _group(history.deliveries, lambda one: one.address)
-    changes = _group(history.changes, lambda change: change.of.address)
+    deliveries = group_by(history.deliveries, lambda one: one.address)
+    changes = group_by(history.changes, lambda change: change.of.address)
     sends = {send.body: send for send in history.sends}
-    for address, deletes in _group(history.deletes, lambda delete: delete.of.address).items():
+    for address, deletes in group_by(history.deletes, lambda delete: delete.of.address).items():
         for delete in deletes:
             is_alone = all(one.of is delete.of or one.began > delete.ended for one in deletes)
             if not delete.queue.endswith(".fifo") or delete.ended == inf or not is_alone:
@@ -337,18 +342,18 @@ def _may_be_purged(history: History, send: Call, by_ms: float) -> bool:
 
 def _may_not_know(history: History, delivery: Delivery, call: Call) -> bool:
     """Whether the call was made in another data centre, from which the delivery's had not heard yet."""
-    if _is_parted(history, call.began, delivery.ended):
+    if is_parted(history, call.began, delivery.ended):
         return True
     is_fifo = delivery.queue.endswith(".fifo")
     return call.datacenter != delivery.datacenter and not is_fifo and delivery.began < call.ended + GRACE_MS
 
 
-def _is_parted(history: History, began: float, ended: float) -> bool:
+def is_parted(history: History, began: float, ended: float) -> bool:
     """Whether the data centres were parted at some time between these, or were catching up."""
     return any(one.began <= ended and began <= one.ended + RETURN_MS for one in history.partitions)
 
 
-def _group(calls: Iterable, get_key) -> defaultdict:
+def group_by(calls: Iterable, get_key) -> defaultdict:
     groups = defaultdict(list)
     for call in calls:
         groups[get_key(call)].append(call)

@@ -73,7 +73,7 @@ class Clients:
             self._dead = await self._create(DEAD + self._name, settings, self._draw_layout())
             settings |= {"redrive": Redrive(self._dead.arn, RECEIVES_MAX)}
         given = {pool_rules.POOL_TAG: "true", "cqs:zone-concurrency": "3"} if self._name == POOL else {}
-        given |= self._draw_layout()
+        given |= self._draw_layout() | self._world.plan.limits.to_tags()
         if self._world.plan.single_delivery == BY_TAG:
             given["cqs:delivery"] = "single"
         if self._world.plan.retention_ms:
@@ -121,7 +121,9 @@ class Clients:
     @property
     def needs_cache(self) -> bool:
         """Whether the queue delivers nothing from the store."""
-        return self.is_fifo or bool(self._world.plan.single_delivery)
+        plan = self._world.plan
+        is_counted = plan.limits.concurrency or (plan.limits.rate and self._shards > 1)
+        return self.is_fifo or bool(plan.single_delivery or is_counted)
 
     async def send_batch(self, count: int) -> list[Send]:
         """Sends to one group, with no delay but the queue's, and without a pool's keys, which need the cache."""
@@ -303,6 +305,7 @@ class Clients:
                 taken=origin.taken if origin else earliest,
                 origin=origin,
                 receive=number,
+                receive_count=one.receive_count,
             )
             self._history.deliveries.append(delivery)
             held.append((delivery, one.handle))
@@ -485,7 +488,7 @@ def _to_answered(popped) -> Answered:
     """With the receive number, which a pop's handle lacks."""
     message, received = popped.message, popped.received
     receipt = Receipt(received.address, 0, received.receive_number, received.received_ms)
-    return Answered(message.body, message.message_id, received.group, popped.handle, receipt)
+    return Answered(message.body, message.message_id, received.group, popped.handle, receipt, received.receive_count)
 
 
 async def _change_lease(engine, queue, handle: str, kind: leases.Kind, for_ms: int = 0) -> None:

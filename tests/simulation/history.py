@@ -27,6 +27,8 @@ class Origin(NamedTuple):
     filled: int
     """When the fill of the shard began."""
     server: str
+    is_repeat: bool = False
+    """It gave a retry the messages of an earlier attempt."""
 
 
 @dataclass(kw_only=True)
@@ -85,6 +87,8 @@ class Delivery(Call):
     """None = it came from the store."""
     receive: int
     """The same for all messages of one answer."""
+    receive_count: int = 1
+    """How often the message has been received, as the answer says."""
 
 
 @dataclass(kw_only=True)
@@ -167,6 +171,7 @@ class History:
         self.touches[name].append(Call(queue="", began=ms, ended=ms))
 
     def record_take(self, taken: Taken, origin: Origin) -> None:
+        origin = origin._replace(is_repeat=taken.is_replay or any(one.replaced_number for one in taken.received))
         for one in (*taken.received, *taken.dead):
             self.origins[one.address, one.receive_number, one.received_ms] = origin
         for one in taken.received:

@@ -9,6 +9,23 @@ from tests.simulation.faults import CALLS, FAULTS
 STANDARD, FIFO, POOL = "orders", "ledger.fifo", "jobs"
 BY_TAG, BY_POP = "tag", "pop"
 STORE_RATE = 2_000
+LIMITED = 1_000_000
+"""The seeds from this one on give their queues limits."""
+
+
+@dataclass(frozen=True)
+class Limits:
+    """Of each queue but the dead-letter queues. Each may be off."""
+
+    rate: float = 0
+    concurrency: int = 0
+    backoff_s: tuple[int, ...] = ()
+    """The least and the longest delay."""
+
+    def to_tags(self) -> dict[str, str]:
+        backoff = "-".join(f"{seconds}s" for seconds in self.backoff_s)
+        values = {"cqs:rate": self.rate, "cqs:concurrency": self.concurrency, "cqs:backoff": backoff}
+        return {name: str(value) for name, value in values.items() if value}
 
 
 @dataclass(frozen=True)
@@ -67,6 +84,7 @@ class Plan:
     store_rate: int = 0
     """The requests a second that the store serves while no fault slows it (`capacity`); 0 = any number."""
     partition_count: int = 3
+    limits: Limits = Limits()
 
     @property
     def is_each(self) -> bool:
@@ -75,6 +93,22 @@ class Plan:
 
 
 def draw_plan(seed: int) -> Plan:
+    plan = _draw_unlimited(seed)
+    return _add_limits(random.Random(f"limits {seed}"), plan) if seed >= LIMITED else plan
+
+
+def _add_limits(rng: random.Random, plan: Plan) -> Plan:
+    """The clients are slow enough for the limits to let everything through in the end."""
+    values = {
+        "rate": rng.choice((2, 2.5, 5)),
+        "concurrency": rng.choice((1, 2, 5)),
+        "backoff_s": rng.choice(((1, 4), (3, 8))),
+    }
+    limits = Limits(**{name: values[name] for name in rng.sample(list(values), rng.choice((1, 1, 2, 3)))})
+    return replace(plan, limits=limits, pause_s=max(plan.pause_s, 0.3))
+
+
+def _draw_unlimited(seed: int) -> Plan:
     rng = random.Random(f"plan {seed}")
     plan = _add_window(random.Random(f"window {seed}"), _draw_cluster(rng))
     if plan.datacenters > 1 and random.Random(f"partition {seed}").random() < 0.4:

@@ -98,9 +98,10 @@ class _Demands:
         await self._serve("at the end", self._nodes, is_full=True)
 
     async def _send_backlog(self, clients: list[Clients]) -> None:
+        backlog = BATCH if self._world.plan.limits.rate else BACKLOG
         for some in clients:
             async with self._limit("a backlog is not accepted"):
-                while len(self._list_waiting(some)) < BACKLOG:
+                while len(self._list_waiting(some)) < backlog:
                     self._sent[some] += await some.send_batch(BATCH)
                     await asyncio.sleep(RETRY_S)
 

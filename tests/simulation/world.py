@@ -26,6 +26,7 @@ from tests.simulation.clients import ACCOUNT, Clients
 from tests.simulation.history import History
 from tests.simulation.journal import Journals
 from tests.simulation.keyspace import Keyspace
+from tests.simulation.limits import find_breaches
 from tests.simulation.loop import Process, VirtualClock, VirtualLoop
 from tests.simulation.network import Network, finish
 from tests.simulation.node import SimulatedNode
@@ -159,7 +160,7 @@ class Simulation:
         self.history.record_homes(self.trace.steps, self.trace.names)
         offsets_ms = {name: node.clock.now_ms() - self.loop.ms for name, node in self.nodes.items()}
         self.history.record_overtaken(self.trace.steps, offsets_ms)
-        return find_violations(self.history) or self._check_journals()
+        return find_violations(self.history) or find_breaches(self.history, self.plan) or self._check_journals()
 
     def _check_journals(self) -> list[Violation]:
         for node in self.list_serving(self.hosts):
