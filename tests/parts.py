@@ -10,7 +10,7 @@ PARTS = {
     # Alone: beside other rings on two cores, the small queue would wait for them, and not for the flood.
     "drills-overload": r"drills/test_overload\.py",
     # Alone too: they compare the rates of different moments.
-    "drills-delivery": r"drills/test_(delivery|lost_redis|slow_fifo|slow_redis)\.py",
+    "drills-delivery": r"drills/test_(delivery|lost_redis|rate|slow_fifo|slow_redis)\.py",
     "drills": r"drills/|soak/|crash/",
     "hosts": r"hosts/",
     "kubernetes": r"kubernetes/",

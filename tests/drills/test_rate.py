@@ -20,7 +20,9 @@ from tests.support.needs import needs
 pytestmark = [pytest.mark.extended, needs("redis-server", "java", "mvn")]
 
 RATE, HEALTHY_SHARE_MIN = 20, 0.9
-BACKLOG, BATCH, CONSUMERS = 2_000, 10, 8
+BACKLOG, BATCH = 2_000, 10
+CONSUMERS = 48
+"""Enough for the rate while half of all calls go to a dead node, and pause before their retry."""
 PHASE_S, OUTAGE_S, RECOVERY_S, DRAIN_S_MAX = 6, 10, 8, 40
 FIRST_RECEIVE = "ApproximateFirstReceiveTimestamp"
 

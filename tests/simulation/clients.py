@@ -120,9 +120,9 @@ class Clients:
 
     @property
     def needs_cache(self) -> bool:
-        """Whether the queue delivers nothing from the store."""
+        """Whether the queue delivers nothing from the store. The pool has a limit for each zone."""
         plan = self._world.plan
-        is_counted = plan.limits.concurrency or (plan.limits.rate and self._shards > 1)
+        is_counted = self._name == POOL or plan.limits.concurrency or (plan.limits.rate and self._shards > 1)
         return self.is_fifo or bool(plan.single_delivery or is_counted)
 
     async def send_batch(self, count: int) -> list[Send]:
@@ -361,6 +361,7 @@ class Clients:
 
     async def _change(self, delivery: Delivery, handle: str, timeout_ms: int, kind: leases.Kind) -> bool | None:
         call = Change(queue=delivery.queue, began=self._loop.ms, of=delivery, timeout_ms=timeout_ms)
+        call.is_requeue = delivery.queue == POOL and kind is leases.Kind.REQUEUE
         in_pool = partial(_change_lease, handle=handle, kind=kind, for_ms=timeout_ms)
         work = in_pool if delivery.queue == POOL else partial(visibility.change, handle=handle, timeout_ms=timeout_ms)
         return await self._attempt(call, self._history.changes, f"hide for {timeout_ms}", _in_service(work))

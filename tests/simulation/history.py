@@ -102,6 +102,8 @@ class Change(Call):
 
     of: Delivery
     timeout_ms: int
+    is_requeue: bool = False
+    """In a pool. It ends the lease at once, and delays the message instead."""
 
 
 @dataclass(kw_only=True)

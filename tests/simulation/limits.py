@@ -7,10 +7,7 @@ from math import ceil, inf
 
 from tests.simulation.checks import Violation, find_lease_end, group_by, is_excused, is_parted
 from tests.simulation.history import Delivery, History
-from tests.simulation.plan import POOL, Limits, Plan
-
-REQUEUE_MS_MAX = 1_000
-"""A client's longer changes extend a lease."""
+from tests.simulation.plan import Limits, Plan
 
 
 def find_breaches(history: History, plan: Plan) -> list[Violation]:
@@ -47,6 +44,7 @@ def find_crowds(history: History, limits: Limits, deliveries: list[Delivery]) ->
         return (
             last.ended + history.skew_ms < find_lease_end(history, one, last, changes[one.address])
             and all(last.ended < delete.began for delete in deletes[one.address])
+            and all(last.ended < call.began for call in changes[one.address] if call.is_requeue and call.of is one)
             and last.ended < history.expired.get(one.body, inf)
             and one.address not in popped
         )
@@ -64,10 +62,7 @@ def find_hasty_returns(history: History, limits: Limits, deliveries: list[Delive
     changes = group_by(history.changes, lambda change: change.of.address)
     for address, same in group_by(deliveries, lambda one: one.address).items():
         for first, second in pairwise(sorted(same, key=lambda one: one.taken)):
-            is_requeued = first.queue == POOL and any(
-                one.of is first and one.timeout_ms <= REQUEUE_MS_MAX for one in changes[address]
-            )
-            if is_requeued or _is_repeat(second):
+            if _is_repeat(second) or any(one.is_requeue and one.of is first for one in changes[address]):
                 continue
             free = find_lease_end(history, first, second, changes[address]) + _compute_least_delay_ms(limits, first)
             if _find_latest_take(history, second) + history.skew_ms < free:
@@ -91,8 +86,8 @@ def _is_repeat(delivery: Delivery) -> bool:
 
 def _is_split(history: History, first: Delivery, ended: float) -> bool:
     """Whether the time from that delivery on may span two queues of one name, or two parted data centres."""
-    is_purged = any(one.queue == first.queue and one.began <= ended and first.taken <= one.ended for one in history.purges)
-    return is_purged or is_parted(history, first.taken, ended)
+    purges = (one for one in history.purges if one.queue == first.queue)
+    return any(one.began <= ended and first.taken <= one.ended for one in purges) or is_parted(history, first.taken, ended)
 
 
 def _report(ms: float, rule: str, deliveries: list[Delivery]) -> Violation:
