@@ -215,6 +215,8 @@ def find_overtaking(history: History) -> Iterator[Violation]:
         gone[delete.of.body] = min(delete.began, gone.get(delete.of.body, inf))
     for send in fifo if history.pops else ():
         gone[send.body] = min([gone[send.body], *(take.taken for take in history.takes[send.message_id][-1:])])
+    for one in history.popped:  # A cache with older data may give it to another pop, which finds it deleted.
+        gone[one.body] = min(one.taken, gone.get(one.body, inf))
     answered = defaultdict(set)
     for one in history.deliveries:
         answered[one.receive].add(one.body)

@@ -30,8 +30,16 @@ def find_floods(history: History, limits: Limits, deliveries: list[Delivery]) ->
     for place, first in enumerate(new):
         within = [one for one in new[place:] if _find_latest_take(history, one) < first.taken + 1_000]
         ended = max((one.ended for one in within), default=0)
-        if len(within) > ceil(limits.rate) + 1 and not _is_split(history, first, ended):
+        excess = len(within) - ceil(limits.rate) - 1
+        if excess > 0 and excess > _count_restarts(history, within) and not _is_split(history, first, ended):
             yield _report(ended, "exceeded the rate", within)
+
+
+def _count_restarts(history: History, deliveries: list[Delivery]) -> int:
+    """How often the time of the last delivery was lost between these: by a refill, or by a change to the store."""
+    first, last = deliveries[0], deliveries[-1]
+    refills = sum(first.taken <= ms <= last.taken for ms in history.fills[first.queue])
+    return refills + sum(bool(one.origin and not then.origin) for one, then in pairwise(deliveries))
 
 
 def find_crowds(history: History, limits: Limits, deliveries: list[Delivery]) -> Iterator[Violation]:
@@ -87,7 +95,9 @@ def _is_repeat(delivery: Delivery) -> bool:
 def _is_split(history: History, first: Delivery, ended: float) -> bool:
     """Whether the time from that delivery on may span two queues of one name, or two parted data centres."""
     purges = (one for one in history.purges if one.queue == first.queue)
-    return any(one.began <= ended and first.taken <= one.ended for one in purges) or is_parted(history, first.taken, ended)
+    return any(one.began <= ended and first.taken <= one.ended for one in purges) or is_parted(
+        history, first.taken, ended
+    )
 
 
 def _report(ms: float, rule: str, deliveries: list[Delivery]) -> Violation:

@@ -26,6 +26,15 @@ def test_hundreds_of_seeds_break_no_limit(batch):
     check(range(LIMITED + batch * BATCH, LIMITED + (batch + 1) * BATCH))
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("limits", [Limits(rate=5), Limits(concurrency=3)], ids=["rate", "concurrency"])
+@pytest.mark.parametrize("fault", ["flush_cache", "revert_cache"])
+def test_a_limit_that_is_used_up_holds_while_the_cache_is_lost_again_and_again(fault, limits):
+    outcome = simulate(0, replace(FLUSHED, faults=(fault, fault), pause_s=0.12, peek_share=0.0, limits=limits))
+
+    assert not outcome.violations, outcome.explain()
+
+
 def ignore_other_shards(queue, request, others):
     return request
 
@@ -62,8 +71,8 @@ PLANTED = {
         "delivered during its back-off",
     ),
     "no slot ever comes": (
-        "cqs.cache.pace.count_slots",
-        lambda *_: 0,
+        "cqs.cache.pace.find_slot_us",
+        lambda last_us, interval_us, now_ms: (now_ms + 5_000) * 1_000,
         replace(CALM, duration_s=1.0, limits=RATE),
         "not delivered in time",
     ),
