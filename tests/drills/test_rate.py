@@ -42,6 +42,7 @@ class Backlog:
         """By body, on the servers' clock."""
         self.arrived_s: list[float] = []
         """Of every delivery, on the consumers' clock."""
+        self.all_received = asyncio.Event()
 
     async def call(self, action: str, **members: object) -> dict:
         return await self._client.call(action, QueueUrl=self._url, **members)
@@ -61,6 +62,8 @@ class Backlog:
                 self.arrived_s += [time.time()] * len(messages)
                 for one in messages:
                     self.first_received_s.setdefault(one["Body"], int(one["Attributes"][FIRST_RECEIVE]) / 1_000)
+                if len(self.first_received_s) == BACKLOG:
+                    self.all_received.set()
                 for one in messages:
                     await self.call("DeleteMessage", ReceiptHandle=one["ReceiptHandle"])
 
@@ -104,9 +107,8 @@ async def test_two_nodes_hold_a_rate_through_the_kill_of_a_node_and_of_redis(clu
 
             limited_s, arrived_s = list(backlog.first_received_s.values()), list(backlog.arrived_s)
             await backlog.call("UntagQueue", TagKeys=["cqs:rate"])
-            give_up_s = time.monotonic() + DRAIN_S_MAX
-            while len(backlog.first_received_s) < BACKLOG and time.monotonic() < give_up_s:
-                await asyncio.sleep(0.1)
+            with suppress(TimeoutError):
+                await asyncio.wait_for(backlog.all_received.wait(), DRAIN_S_MAX)
             for consumer in consumers:
                 consumer.cancel()
 

@@ -73,9 +73,9 @@ def find_hasty_returns(history: History, limits: Limits, deliveries: list[Delive
             if _is_repeat(second) or any(one.is_requeue and one.of is first for one in changes[address]):
                 continue
             free = find_lease_end(history, first, second, changes[address]) + _compute_least_delay_ms(limits, first)
-            if _find_latest_take(history, second) + history.skew_ms < free:
-                if not is_excused(history, first, second, same):
-                    yield _report(second.ended, "delivered during its back-off", [first, second])
+            is_early = _find_latest_take(history, second) + history.skew_ms < free
+            if is_early and not is_excused(history, first, second, same):
+                yield _report(second.ended, "delivered during its back-off", [first, second])
 
 
 def _compute_least_delay_ms(limits: Limits, delivery: Delivery) -> float:
