@@ -10,6 +10,7 @@ from typing import NamedTuple
 from cqs.cache.interface import Taken
 from cqs.cluster.homes import GRACE_MS
 from cqs.model import ids
+from cqs.model.queue import GENERATION_BITS
 from cqs.model.receipt import Receipt
 from cqs.store.coordination import Home
 from cqs.store.interface import Lease
@@ -27,6 +28,8 @@ class Origin(NamedTuple):
     filled: int
     """When the fill of the shard began."""
     server: str
+    is_repeat: bool = False
+    """It gave a retry the messages of an earlier attempt."""
 
 
 @dataclass(kw_only=True)
@@ -85,6 +88,8 @@ class Delivery(Call):
     """None = it came from the store."""
     receive: int
     """The same for all messages of one answer."""
+    receive_count: int = 1
+    """How often the message has been received, as the answer says."""
 
 
 @dataclass(kw_only=True)
@@ -98,6 +103,8 @@ class Change(Call):
 
     of: Delivery
     timeout_ms: int
+    is_requeue: bool = False
+    """In a pool. It ends the lease at once, and delays the message instead."""
 
 
 @dataclass(kw_only=True)
@@ -152,6 +159,8 @@ class History:
     """By data centre, when a starting node had emptied the caches while no node there was serving."""
     loaded: defaultdict[tuple[int, int], list[int]] = field(default_factory=lambda: defaultdict(list))
     """By address and receive number, when a cache that had loaded this lease from the store could serve it."""
+    fills: defaultdict[str, set[int]] = field(default_factory=lambda: defaultdict(set))
+    """By queue, when a cache began to load one of its shards."""
     partitions: list[Call] = field(default_factory=list)
     origins: dict[tuple[int, int, int], Origin] = field(default_factory=dict)
     takes: defaultdict[str, list[Origin]] = field(default_factory=lambda: defaultdict(list))
@@ -167,6 +176,7 @@ class History:
         self.touches[name].append(Call(queue="", began=ms, ended=ms))
 
     def record_take(self, taken: Taken, origin: Origin) -> None:
+        origin = origin._replace(is_repeat=taken.is_replay or any(one.replaced_number for one in taken.received))
         for one in (*taken.received, *taken.dead):
             self.origins[one.address, one.receive_number, one.received_ms] = origin
         for one in taken.received:
@@ -233,6 +243,11 @@ class History:
                     entries = filling.pop((server, shard)) if options["is_last"] else ()
                 for one in entries:
                     self.loaded[one.address, one.receive_number].append(step.ms)
+
+    def record_fills(self, steps: list[Step], names: dict[int, str]) -> None:
+        for step in steps:
+            if step.what.endswith(".begin_fill") and isinstance(step.result, int):
+                self.fills[names.get(step.args[0].storage_id >> GENERATION_BITS, "")].add(step.ms)
 
     def record_deleters(self, steps: list[Step]) -> None:
         for step in steps if self.pops else ():
