@@ -405,7 +405,8 @@ class QueueCache(Protocol):
         A FIFO shard with delayed messages first reveals what is due, or one that was put after its delay would
         overtake them. If those are REVEALED_MAX, there may be more, and nothing is taken.
 
-        Each received message uses a slot of the rate, if there is one. Replays, dead and expired messages use none."""
+        Each received message uses a slot of the rate, if there is one. Replays, dead and expired messages use none.
+        There is no slot for a second after a fill that was begun with `is_partial`."""
 
     async def lock(self, shard: Shard, token: int, hold_ms: int) -> bool:
         """Takes the lock that is kept with this shard for `hold_ms`, and returns False if another token has it. With

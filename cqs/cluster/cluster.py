@@ -83,6 +83,12 @@ class Cluster:
         """Returns the name of the cache server that holds a shard; "" means this process."""
         return "" if self.router is None else self.router.locate(shard).name
 
+    def is_out_of_reach(self, shard: Shard) -> bool:
+        """Returns whether no node reaches the shard's cache server, as far as this node knows."""
+        server = self.locate(shard)
+        is_lost = self.router is not None and server in self.router.list_lost()
+        return is_lost and not self.membership.is_reached_by_others(server)
+
     def low_on_memory(self) -> Sequence[str]:
         """Returns the cache servers that have little or no memory left."""
         return () if self.router is None else self.router.list_short()

@@ -10,7 +10,6 @@ from typing import NamedTuple
 from cqs.cache.interface import Taken
 from cqs.cluster.homes import GRACE_MS
 from cqs.model import ids
-from cqs.model.queue import GENERATION_BITS
 from cqs.model.receipt import Receipt
 from cqs.store.coordination import Home
 from cqs.store.interface import Lease
@@ -159,8 +158,6 @@ class History:
     """By data centre, when a starting node had emptied the caches while no node there was serving."""
     loaded: defaultdict[tuple[int, int], list[int]] = field(default_factory=lambda: defaultdict(list))
     """By address and receive number, when a cache that had loaded this lease from the store could serve it."""
-    fills: defaultdict[str, set[int]] = field(default_factory=lambda: defaultdict(set))
-    """By queue, when a cache began to load one of its shards."""
     partitions: list[Call] = field(default_factory=list)
     origins: dict[tuple[int, int, int], Origin] = field(default_factory=dict)
     takes: defaultdict[str, list[Origin]] = field(default_factory=lambda: defaultdict(list))
@@ -243,11 +240,6 @@ class History:
                     entries = filling.pop((server, shard)) if options["is_last"] else ()
                 for one in entries:
                     self.loaded[one.address, one.receive_number].append(step.ms)
-
-    def record_fills(self, steps: list[Step], names: dict[int, str]) -> None:
-        for step in steps:
-            if step.what.endswith(".begin_fill") and isinstance(step.result, int):
-                self.fills[names.get(step.args[0].storage_id >> GENERATION_BITS, "")].add(step.ms)
 
     def record_deleters(self, steps: list[Step]) -> None:
         for step in steps if self.pops else ():

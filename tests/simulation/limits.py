@@ -31,15 +31,8 @@ def find_floods(history: History, limits: Limits, deliveries: list[Delivery]) ->
         within = [one for one in new[place:] if _find_latest_take(history, one) < first.taken + 1_000]
         ended = max((one.ended for one in within), default=0)
         excess = len(within) - ceil(limits.rate) - 1
-        if excess > 0 and excess > _count_restarts(history, within) and not _is_split(history, first, ended):
+        if excess > 0 and not _is_split(history, first, ended):
             yield _report(ended, "exceeded the rate", within)
-
-
-def _count_restarts(history: History, deliveries: list[Delivery]) -> int:
-    """How often the time of the last delivery was lost between these: by a refill, or by a change to the store."""
-    first, last = deliveries[0], deliveries[-1]
-    refills = sum(first.taken <= ms <= last.taken for ms in history.fills[first.queue])
-    return refills + sum(bool(one.origin and not then.origin) for one, then in pairwise(deliveries))
 
 
 def find_crowds(history: History, limits: Limits, deliveries: list[Delivery]) -> Iterator[Violation]:

@@ -155,7 +155,6 @@ class Simulation:
         self.history.record_moves(self.trace.steps)
         self.history.record_choices(self.trace.steps)
         self.history.record_loads(self.trace.steps)
-        self.history.record_fills(self.trace.steps, self.trace.names)
         self.history.record_deleters(self.trace.steps)
         self.history.record_rival_homes(self.trace.steps)
         self.history.record_homes(self.trace.steps, self.trace.names)

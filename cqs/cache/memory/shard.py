@@ -75,8 +75,8 @@ class MemoryShard:
     cache's time."""
 
     __slots__ = (
-        "_pops", "_replays", "_top", "epoch", "ledger", "paced_us", "pool_version", "removed", "residency", "shard",
-        "skips",
+        "_pops", "_replays", "_top", "epoch", "filled_ms", "ledger", "paced_us", "pool_version", "removed", "residency",
+        "shard", "skips",
     )  # fmt: skip
 
     def __init__(
@@ -85,6 +85,8 @@ class MemoryShard:
         self.shard = shard
         self.epoch = epoch
         self.pool_version = 0
+        self.filled_ms = 0
+        """When a fill that read the store has ended, or 0."""
         self.paced_us = 0
         """The last slot of the queue's rate that this shard has used."""
         self.residency = Residency.INITIALIZING
@@ -167,6 +169,8 @@ class MemoryShard:
         skips = self.skips
         if skips is None:
             return ()
+        if self.residency is Residency.INITIALIZING:
+            self.filled_ms = now_ms
         if rest is None and len(skips.pending) == skips.count:
             self.skips = None
             self.ledger.check_at(NEVER_MS)
@@ -248,6 +252,7 @@ class MemoryShard:
             return Taken(received=[], residency=self.residency, is_over_limit=ledger.in_flight >= request.in_flight_max)
         if interval_us := request.interval_us:
             slot_us = pace.find_slot_us(max(self.paced_us, request.paced_us), interval_us, now_ms)
+            slot_us = pace.wait_after_fill(slot_us, self.filled_ms, now_ms)
             room = min(room, pace.count_slots(slot_us, interval_us, now_ms))
             if not room:
                 return Taken(received=[], is_over_limit=True, wait_ms=pace.round_up_ms(slot_us) - now_ms)

@@ -8,7 +8,7 @@ turn (`cqs.coherence.recovery.searches`).
 
 The store knows neither the order of a FIFO queue nor the limits of a queue or a pool. A pair's cache is never out of
 reach, so on a pair the receives of such queues wait until it is filled. Elsewhere, a queue with limits is served from
-the store only if a rate is its only limit, it has one shard, and no fill will soon end the need
+the store only if a rate is its only limit, it has one shard, and no node reaches that shard's cache server
 (`cqs.coherence.recovery.rate_shares`).
 """
 
@@ -85,7 +85,7 @@ class WithoutCache(Mechanism):
         if is_cache_only or (queue.settings.is_fifo and not is_usable):
             return FromStore([])
         rate = _find_shared_rate(queue)
-        if queue.is_limited and (is_usable or not rate):
+        if queue.is_limited and not (rate and self.cluster.is_out_of_reach(shard)):
             return FromStore([])
         if permit is not None:
             permit.resize(0)

@@ -9,7 +9,7 @@ from cqs.model.queue import DedupScope, Redrive, ThroughputLimit
 from cqs.model.sharding.shard import shard_of
 from cqs.service import delete, revisibility, tags, visibility
 from cqs.service.receive import ReceiveRequest, receive
-from tests.support.cluster import two_nodes
+from tests.support.cluster import PLACE, two_nodes
 from tests.support.engine import ended, make_bench
 from tests.support.waiting import yield_until
 
@@ -98,6 +98,17 @@ async def test_rate_starves_no_shard():
         bench.clock.advance_ms(1_000)
 
     assert shards == {0, 1, 2}
+
+
+async def test_rate_holds_across_a_restart():
+    bench, queue = await create("standard", {"cqs:rate": "5"})
+    await bench.receive(queue)
+    bench = await bench.restart()
+    assert await bench.bodies(queue) == []
+
+    bench.clock.advance_ms(1_000)
+
+    assert await bench.bodies(queue) == ["1"]
 
 
 async def test_changed_rate_applies_at_once():
@@ -219,7 +230,9 @@ async def test_take_that_outlasts_its_lock_delivers_nothing():
 async def test_without_redis_the_nodes_share_half_of_the_rate():
     town, a, b, queue = await two_nodes(tags={"cqs:rate": "20"})
     await fill(a, queue, 40)
-    await town.lose_cache(queue)
+    town.cut(PLACE)
+    await town.make_known(queue, *town.nodes)
+    await town.beat()
     began_ms, delivered = town.clock.now_ms(), {"a": 0, "b": 0}
     for _ in range(100):
         for name, node in ("a", a), ("b", b):

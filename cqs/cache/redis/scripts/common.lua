@@ -3,8 +3,8 @@
 -- Keys of one shard, all with one hash tag and one expiry. A shard is created with all keys that its kind needs, each
 -- holding the member or field BLANK: so none is ever empty, and none loses its expiry:
 --   state   hash  core = see `write_core` in shard.lua; epoch; number = the last receive number; FIFO: turn, front,
---                 top = the highest sequence; bare, see remove.lua; paced = the last slot of the queue's rate; more in a
---                 partial shard, see overflow.lua
+--                 top = the highest sequence; bare, see remove.lua; paced = the last slot of the queue's rate; filled =
+--                 when a fill that read the store has ended; more in a partial shard, see overflow.lua
 --   meta    hash  address -> "sent_ms sequence group": every message of the shard; never changes
 --   body    hash  address -> content, where it is kept
 --   hidden  hash  address -> its last lease: "ends_ms number count first_ms place mark". ends_ms 0 = ready again; place

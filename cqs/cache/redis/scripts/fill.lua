@@ -59,6 +59,9 @@ end
 
 local fresh = read_entries(s, ARGV, 11)
 if s.check then
+  if is_last and not s.is_ready then
+    call('HSET', STATE, 'filled', now_text)
+  end
   fresh = admit(fresh)
 end
 keep_entries(s, fresh)

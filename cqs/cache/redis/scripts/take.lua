@@ -194,7 +194,11 @@ end
 local first_slot
 if interval > 0 and s.is_ready and room > 0 and #due < REVEALED_MAX and has_ready() then
   -- include: pace
-  first_slot = find_slot(math.max(tonumber(call('HGET', STATE, 'paced') or 0), tonumber(paced)), interval)
+  local own, filled = unpack(call('HMGET', STATE, 'paced', 'filled'))
+  first_slot = find_slot(math.max(own or 0, paced), interval)
+  if filled and tonumber(filled) <= now then
+    first_slot = math.max(first_slot, filled * 1000 + SECOND_US)
+  end
   room = math.min(room, math.floor((now * 1000 - first_slot) / interval) + 1)
   if room <= 0 then
     is_over, wait_ms = 1, wait_for_slot(first_slot)
