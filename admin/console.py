@@ -47,6 +47,7 @@ class About:
     """Directory of audit reports."""
     journal: Path | None = None
     """The directory of the event journal, or None if the journal is off."""
+    is_journal_sampled: bool = False
     public_url: str = ""
     is_forwarded_trusted: bool = True
     proxies: tuple[Network, ...] = ()

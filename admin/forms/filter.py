@@ -90,6 +90,12 @@ def normalize_id(text: str) -> str:
     return text.lower() if ids.read_time_ms(text.lower()) else text
 
 
+def read_wanted_id(context: RequestContext) -> str:
+    """Returns the id of a message or a publish that a list is searched for, or "" if it is searched for none."""
+    texts = (context.query(name).strip().lower() for name in ("id", "text"))
+    return next(filter(ids.read_time_ms, texts), "")
+
+
 def _read_name(text: str) -> str | None:
     return "" if text == UNGROUPED else text or None
 

@@ -78,6 +78,14 @@ def _authorize(context: RequestContext, topic: Topic, permissions: Sequence[str]
         authorize(Mode(context.console.about.mode), build_caller(context, topic), permission, topic.arn, topic)
 
 
+def may_read_topic(context: RequestContext, topic: Topic) -> bool:
+    """Returns whether the viewer sees the topic's account, and has the permissions READING."""
+    with suppress(AccessDenied):
+        _authorize(context, topic, READING)
+        return context.viewer.sees(topic.account)
+    return False
+
+
 def build_caller(context: RequestContext, topic: Topic) -> Caller:
     return replace(context.viewer.caller(topic.account), circumstances=context.circumstances)
 
@@ -196,12 +204,8 @@ async def list_troubled(context: RequestContext) -> list[Trouble]:
 def _censor(context: RequestContext, found: _Troubled) -> Trouble:
     """Returns the trouble without what the viewer may not see. A URL, and the failure that may name its host, are for
     those who may read the topic's subscriptions."""
-    if not found.is_webhook:
+    if not found.is_webhook or may_read_topic(context, found.topic):
         return found.trouble
-    if context.viewer.sees(found.topic.account):
-        with suppress(AccessDenied):
-            _authorize(context, found.topic, READING)
-            return found.trouble
     return Trouble(found.topic.key, "a webhook", found.brief)
 
 

@@ -7,8 +7,9 @@ The trail comes from this node's recent events and from the journal. No index le
 without a trail only a limited number of messages is read.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from cqs.cache.interface import State
 from cqs.model import ids
@@ -27,11 +28,19 @@ SKEW_MS = 1_000
 """How long before the time in an id its message may have arrived, by another node's clock."""
 
 
+class Location(NamedTuple):
+    """Says where a message is, and which id its receivers see."""
+
+    queue: Queue
+    state: State
+    message_id: str
+
+
 @dataclass
 class Whereabouts:
     """Holds where messages are, and how far the search went."""
 
-    found: dict[int, tuple[Queue, State]] = field(default_factory=dict)
+    found: dict[int, Location] = field(default_factory=dict)
     """By address."""
     looked_up: int = 0
     """In how many queues the trail's addresses were looked up."""
@@ -39,6 +48,9 @@ class Whereabouts:
     """Whether the queues' messages were read, too."""
     unfinished: list[Queue] = field(default_factory=list)
     """The queues that were not read to their end."""
+
+    def add(self, queue: Queue, found: Iterable[peek.Peeked]) -> None:
+        self.found |= {one.message.address: Location(queue, one.state, one.message.message_id) for one in found}
 
 
 class _Named(Filter, frozen=True, kw_only=True):
@@ -60,7 +72,7 @@ async def locate(engine: Engine, queues: Sequence[Queue], wanted: str, trail: Se
         for shard in queue.list_readable():
             for address in await engine.store.filter_stored(shard, trail):
                 if entry := await peek.look_up(engine, shard, address):
-                    result.found[address] = queue, entry.state
+                    result.add(queue, (await peek.load(engine, queue, [(entry, shard.shard)])).values())
         result.looked_up += 1
     if result.found:
         return result
@@ -72,7 +84,7 @@ async def locate(engine: Engine, queues: Sequence[Queue], wanted: str, trail: Se
         is_whole = engine.clock.monotonic_s() < until_s and len(result.found) < FOUND_MAX
         for state in State if is_whole else ():
             page = await peek.peek(engine, queue, state, scan_max=peek.SCAN_MAX, wanted=named)
-            result.found |= {one.message.address: (queue, one.state) for one in page.found}
+            result.add(queue, page.found)
             is_whole &= page.after is None
         if not is_whole:
             result.unfinished.append(queue)

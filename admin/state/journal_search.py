@@ -5,7 +5,9 @@ import asyncio
 import contextlib
 import gzip
 import zlib
-from collections.abc import Iterator, Set
+from collections.abc import Callable, Iterable, Iterator, Sequence, Set
+from functools import partial
+from itertools import islice
 from pathlib import Path
 
 import msgspec
@@ -16,21 +18,17 @@ from cqs.model.topic import INTERNAL_ACCOUNTS
 from cqs.telemetry.journal.files import JournalFile, find_files
 from cqs.telemetry.journal.reader import decode_events
 
-EVENTS_MAX = 200
+from .history import EVENTS_MAX, QUEUE_ENDS, History, find_open_stays, select_ends, sort_events
+
 WAITING_MAX = 4
-ROUNDS_MAX = 5
+ROUNDS_MAX = 20
+"""Each move of a message takes one more round of reading the files."""
 BYTES_MAX = 512_000_000
-"""The most bytes of text that one search reads, which takes a thread some seconds."""
+"""The most bytes of text that one round reads, which takes a thread some seconds."""
+ALL_ROUNDS_BYTES = 4 * BYTES_MAX
+"""No further move is followed once the rounds have read this much."""
 NEEDLES_A_PASS = 8
 """Looking for this many more ids in a text counts as reading it once more."""
-
-
-class SearchResult(msgspec.Struct, frozen=True):
-    """Holds a message's events, the oldest first. It `is_whole` if every file was read to its end."""
-
-    lines: list[Line]
-    files: int
-    is_whole: bool
 
 
 class JournalSearches:
@@ -41,15 +39,15 @@ class JournalSearches:
         self._lock = asyncio.Lock()
         self._asked = 0
 
-    async def search(self, directory: Path, address: str, account: str, *, is_following: bool = False) -> SearchResult:
-        """Runs `search` or `follow` in a thread, once the earlier searches have ended. Raises ServiceUnavailable when
-        WAITING_MAX searches are already waiting."""
+    async def search(self, directory: Path, names: Set[str], account: str) -> History:
+        """Runs `search` in a thread, once the earlier searches have ended. Raises ServiceUnavailable when WAITING_MAX
+        searches are already waiting."""
         if self._asked > WAITING_MAX:
             raise ServiceUnavailable("Other searches of the journal are in progress. Try again in a moment.")
         self._asked += 1
         try:
             async with self._lock:
-                return await asyncio.to_thread(follow if is_following else search, directory, address, account)
+                return await asyncio.to_thread(search, directory, names, account)
         finally:
             self._asked -= 1
 
@@ -62,44 +60,51 @@ class _Budget:
         self.has_skipped = False
 
 
-def search(directory: Path, address: str, account: str) -> SearchResult:
-    """Finds the events that name this address or message ID. The journal covers all accounts, so it keeps only those of
-    `account`. Blocks; call it in a thread. Unreadable files are skipped."""
-    return _search(directory, {address}, account)
-
-
-def follow(directory: Path, address: str, account: str) -> SearchResult:
-    """Searches as `search` does, and then again with the addresses of the copies and moves that it has found, up to
-    ROUNDS_MAX times in all."""
-    names = {address}
+def search(directory: Path, names: Set[str], account: str) -> History:
+    """Finds the history of the messages with these addresses or IDs, with the purge or deletion that ended it. The
+    files are read again for the addresses before and after each move and those of copies. Only events of `account` are
+    kept. Blocks; call it in a thread. Unreadable files are skipped."""
+    read_bytes = 0
     for _ in range(ROUNDS_MAX):
-        found = _search(directory, names, account)
-        further = {line.address if line.publish_id in names else line.to_address for line in found.lines} - {""}
-        if further <= names:
-            return found
-        names |= further
-    return msgspec.structs.replace(found, is_whole=False)
+        budget = _Budget()
+        found = _scan(directory, names, partial(_is_named, names), account, budget)
+        read_bytes += BYTES_MAX - budget.bytes_left
+        further = {name for line in found.lines for name in (line.address, line.to_address) if name} - names
+        if not further or read_bytes >= ALL_ROUNDS_BYTES:
+            break
+        names = names | further
+    ends = _find_ends(directory, found.lines, account)
+    lines = sort_events(found.lines + select_ends(found.lines, ends.lines))
+    return History(lines, found.is_whole and ends.is_whole and not further, found.files)
 
 
-def _search(directory: Path, names: Set[str], account: str) -> SearchResult:
-    budget = _Budget()
+def _find_ends(directory: Path, lines: Sequence[Line], account: str) -> History:
+    """Finds the purges and deletions that may have ended the messages of these events."""
+    if not (stays := find_open_stays(lines)):
+        return History([], is_whole=True)
+    kinds = [f'"event":"{event}"' for event in QUEUE_ENDS]
+    return _scan(directory, kinds, lambda line: any(stay.is_ended_by(line) for stay in stays), account, _Budget())
+
+
+def _scan(
+    directory: Path, texts: Iterable[str], is_wanted: Callable[[Line], bool], account: str, budget: _Budget
+) -> History:
+    """Returns the account's wanted events, in no order. Only lines that contain one of the texts are decoded."""
+    needles = [text.encode() for text in texts]
     found: list[Line] = []
     try:
         files = find_files(directory)
     except OSError:
-        return SearchResult([], 0, False)
+        return History([], is_whole=False)
     for seen, file in enumerate(reversed(files), 1):
-        for line in _matching(file, names, account, budget):
-            found.append(line)
-            if len(found) >= EVENTS_MAX:
-                return SearchResult(_in_order(found), seen, False)
-        if budget.bytes_left <= 0:
-            return SearchResult(_in_order(found), seen, False)
-    return SearchResult(_in_order(found), len(files), not budget.has_skipped)
+        events = (line for line in _read_events(file, needles, budget) if _get_owner(line) == account)
+        found += islice(filter(is_wanted, events), EVENTS_MAX - len(found))
+        if len(found) >= EVENTS_MAX or budget.bytes_left <= 0:
+            return History(found, is_whole=False, files=seen)
+    return History(found, not budget.has_skipped, len(files))
 
 
-def _matching(file: JournalFile, names: Set[str], account: str, budget: _Budget) -> Iterator[Line]:
-    needles = [name.encode() for name in names]
+def _read_events(file: JournalFile, needles: Sequence[bytes], budget: _Budget) -> Iterator[Line]:
     try:
         with gzip.open(file.path) if file.is_finished else file.path.open("rb") as source:
             for raw in source:
@@ -108,8 +113,7 @@ def _matching(file: JournalFile, names: Set[str], account: str, budget: _Budget)
                     return
                 if any(map(raw.__contains__, needles)):
                     with contextlib.suppress(msgspec.DecodeError):
-                        lines = decode_events(raw)
-                        yield from (one for one in lines if _get_owner(one) == account and names & _named(one))
+                        yield from decode_events(raw)
     except OSError, EOFError, zlib.error:
         budget.has_skipped = True
 
@@ -120,9 +124,5 @@ def _get_owner(line: Line) -> str:
     return line.topic.split(":")[4] if line.account in INTERNAL_ACCOUNTS and line.topic else line.account
 
 
-def _named(line: Line) -> set[str]:
-    return {line.address, line.message_id, line.to_address, line.publish_id}
-
-
-def _in_order(lines: list[Line]) -> list[Line]:
-    return sorted(lines, key=lambda line: (line.at_ms, line.number))
+def _is_named(names: Set[str], line: Line) -> bool:
+    return not names.isdisjoint((line.address, line.message_id, line.to_address, line.publish_id))

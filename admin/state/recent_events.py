@@ -9,18 +9,19 @@ and what other nodes did, is in the event journal, if that is on.
     receive   ──► (at, "received", queue, (a,), who) ──┴──► ring ──► history of a: sent, received, …
 
 Receivers are recorded separately: the last RECEIVERS_MAX of each queue, with when and how much they received. So are
-losses to retention, which the ring of a busy node would forget within seconds. A ring of links leads from each
-publish to its copies, and from each moved message to its new address.
+losses to retention, purges and deletions of queues, which the ring of a busy node would forget within seconds. Two
+rings of links lead from each publish to its copies, and between the addresses of each moved message.
 """
 
 from collections import OrderedDict, deque
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence, Set
+from itertools import zip_longest
 from typing import NamedTuple
 
 import msgspec
 
 from cqs.cache.interface import Received
-from cqs.events import EventName
+from cqs.events import ARCHIVED, VERSION, EventName, Line
 from cqs.model import ids
 from cqs.model.message import Message
 from cqs.model.queue import Queue, QueueName
@@ -29,26 +30,17 @@ from cqs.model.topic import Published, Topic
 from cqs.telemetry.event_listener import NullListener
 from cqs.util.clock import Clock
 
+from .history import EVENTS_MAX, History, select_ends
+
 CALLS_MAX = 50_000
 ADDRESSES_MAX = 200_000
 """The most addresses that all calls in the ring may hold together. One import or expiry has hundreds."""
 LINKS_MAX = 50_000
-HISTORY_EVENTS_MAX = 16
-TRACE_EVENTS_MAX = 200
+"""The most links of each kind, which take about 10 MB."""
 RECEIVERS_MAX = 32
 QUEUES_MAX = 2_000
 LOSS_KEPT_MS = 3_600_000
-
-
-class Event(NamedTuple):
-    """Describes a step in a message's history. `who`: the receiver, or the queue it was moved from; `until_ms`: until
-    when it is hidden; `other`: the queue it was moved to."""
-
-    at_ms: int
-    name: EventName
-    who: str = ""
-    until_ms: int = 0
-    other: str = ""
+_RECEIVES = (EventName.RECEIVED, EventName.FROM_STORE)
 
 
 class Receiver(NamedTuple):
@@ -68,21 +60,67 @@ class Loss(NamedTuple):
     last_ms: int
 
 
+class _Move(NamedTuple):
+    """Says where the messages of a call went: the fields `to_*` and `outcome` of a `Line`."""
+
+    queue: str = ""
+    uid: int = 0
+    generation: int = 0
+    addresses: tuple[int, ...] = ()
+    outcome: str = ""
+
+
+_NOWHERE = _Move()
+
+
 class _Call(msgspec.Struct, frozen=True, gc=False):
-    """Records one call in the ring. It is excluded from garbage collection, which would otherwise scan the whole
-    ring."""
+    """Records one call in the ring. It is excluded from garbage collection, which would otherwise scan the whole ring.
+    It names its queue, since keeping that would also keep every old policy and tag."""
 
     at_ms: int
     name: EventName
+    account: str
+    queue: str
     uid: int
-    addresses: tuple[int, ...]
+    generation: int
+    addresses: tuple[int, ...] = ()
     who: str = ""
+    """The sender or the receiver."""
     until_ms: int = 0
-    other: str = ""
+    """Until when the messages are hidden; 0 for a receive that deletes them."""
+    to: _Move = _NOWHERE
 
-    @property
-    def event(self) -> Event:
-        return Event(self.at_ms, self.name, self.who, self.until_ms, self.other)
+    def list_events(self, trail: Set[int]) -> Iterator[Line]:
+        """Yields the event of each message that had or got one of these addresses."""
+        for address, to_address in zip_longest(self.addresses, self.to.addresses):
+            if address in trail or to_address in trail:
+                yield self.to_line(ids.text_of(address), "" if to_address is None else ids.text_of(to_address))
+
+    def to_line(self, address: str = "", to_address: str = "") -> Line:
+        is_receive = self.name in _RECEIVES
+        return Line(
+            v=VERSION,
+            node="",
+            incarnation="",
+            number=0,
+            event=self.name,
+            at_ms=self.at_ms,
+            account=self.account,
+            queue=self.queue,
+            uid=self.uid,
+            generation=self.generation,
+            address=address,
+            sender_id="" if is_receive else self.who,
+            receiver_id=self.who if is_receive else "",
+            is_pop=is_receive and not self.until_ms,
+            received_ms=self.at_ms,
+            hidden_until_ms=self.until_ms,
+            to_queue=self.to.queue,
+            to_uid=self.to.uid,
+            to_generation=self.to.generation,
+            to_address=to_address,
+            outcome=self.to.outcome,
+        )
 
 
 class RecentEvents(NullListener):
@@ -92,8 +130,13 @@ class RecentEvents(NullListener):
     def __init__(self, clock: Clock, calls_max: int = CALLS_MAX) -> None:
         self._clock = clock
         self._ring: deque[_Call] = deque()
-        self._links: deque[tuple[int | str, int | str]] = deque(maxlen=LINKS_MAX)
-        """Pairs of an id and its successor, oldest first, as addresses or as texts: converting would slow each call."""
+        self._copies: deque[tuple[str, str]] = deque(maxlen=LINKS_MAX)
+        """The id of a publish and that of a copy, as texts: converting them would slow each publish."""
+        self._moves: deque[tuple[int, int]] = deque(maxlen=LINKS_MAX)
+        """A message's old and new address, oldest first."""
+        self._ends: deque[_Call] = deque(maxlen=QUEUES_MAX)
+        """The purges and deletions of queues."""
+        self._deleted: OrderedDict[int, Queue] = OrderedDict()
         self._calls_max, self._address_count = calls_max, 0
         self._receivers: OrderedDict[int, dict[str, tuple[int, int]]] = OrderedDict()
         """By queue and receiver: the other fields of `Receiver`."""
@@ -101,7 +144,8 @@ class RecentEvents(NullListener):
         """The expired messages by queue uid, with the latest loss last."""
 
     def sent(self, queue: Queue, messages: Sequence[Message]) -> None:
-        self._append(_Call(self._clock.now_ms(), EventName.SENT, queue.uid, tuple([one.address for one in messages])))
+        if messages:
+            self._add(EventName.SENT, queue, tuple([one.address for one in messages]), messages[0].sender_id)
 
     def deduplicated(self, queue: Queue, addresses: Sequence[int]) -> None:
         self._add(EventName.DEDUPLICATED, queue, tuple(addresses))
@@ -113,14 +157,14 @@ class RecentEvents(NullListener):
         first = received[0]
         addresses = tuple([one.address for one in received])
         until_ms = 0 if first.is_pop else first.hidden_until_ms
-        self._append(_Call(first.received_ms, name, queue.uid, addresses, receiver_id, until_ms))
+        self._add(name, queue, addresses, receiver_id, until_ms, first.received_ms)
         self._count(queue.uid, receiver_id, len(received), first.received_ms)
 
     def given_back(self, queue: Queue, received: Sequence[Received]) -> None:
         self._add(EventName.GIVEN_BACK, queue, tuple([one.address for one in received]))
 
     def deleted(self, queue: Queue, addresses: Sequence[int], begun_ms: int = 0) -> None:
-        self._append(_Call(self._clock.now_ms(), EventName.DELETED, queue.uid, tuple(addresses)))
+        self._add(EventName.DELETED, queue, tuple(addresses))
 
     def hidden(self, queue: Queue, receipt: Receipt, until_ms: int) -> None:
         self._add(EventName.HIDDEN, queue, (receipt.address,), until_ms=until_ms)
@@ -135,44 +179,60 @@ class RecentEvents(NullListener):
         if len(self._losses) > QUEUES_MAX:
             self._losses.popitem(last=False)
 
-    def moved(self, source: Queue, target: Queue, messages: Sequence[tuple[int, Message]]) -> None:
-        self._add(EventName.MOVED, source, tuple([old for old, _ in messages]), other=target.name)
-        arrived = tuple([message.address for _, message in messages])
-        self._add(EventName.MOVED, target, arrived, who=source.name)
-        self._links.extend([(old, message.address) for old, message in messages])
+    def moved(self, source: Queue, target: Queue, messages: Sequence[tuple[int, Message]], outcome: str = "") -> None:
+        left, arrived = tuple([old for old, _ in messages]), tuple([new.address for _, new in messages])
+        self._add(EventName.MOVED, source, left, to=_Move(target.name, target.uid, target.generation, arrived, outcome))
+        self._moves.extend(zip(left, arrived, strict=True))
+
+    def archived(self, source: Queue, target: Queue, messages: Sequence[tuple[int, Message]]) -> None:
+        self.moved(source, target, messages, ARCHIVED)
+
+    def purged(self, queue: Queue) -> None:
+        self._add_end(EventName.PURGED, queue)
+
+    def queue_deleted(self, queue: Queue) -> None:
+        self._add_end(EventName.QUEUE_DELETED, queue)
+        self._deleted[queue.uid] = queue
+        if len(self._deleted) > QUEUES_MAX:
+            self._deleted.popitem(last=False)
 
     def published(self, topic: Topic, published: Sequence[Published]) -> None:
-        self._links.extend([(one.message_id, copy.message_id) for one in published for copy in one.copies])
+        self._copies.extend([(one.message_id, copy.message_id) for one in published for copy in one.copies])
 
     def link(self, old_id: str, new_id: str) -> None:
         """Records that a message was sent again under a new id."""
-        self._links.append((old_id, new_id))
+        if (old := ids.parse(old_id)) is not None and (new := ids.parse(new_id)) is not None:
+            self._moves.append((old, new))
 
-    def trace(self, names: Iterable[str]) -> tuple[set[int], list[tuple[int, Event]]]:
-        """Returns the addresses among these ids, with those of their copies and moves; and the last events of them all,
-        oldest first, each with its queue's uid."""
-        known: set[int | str] = set()
+    def follow(self, names: Iterable[str]) -> set[int]:
+        """Returns the trail of these ids: the addresses among them, those of their copies, and those that these
+        messages had before and after each move."""
+        texts = set(names)
+        texts.update([copy for publish, copy in self._copies if publish in texts])
+        trail = {address for address in map(ids.parse, texts) if address is not None}
+        for old, new in reversed(self._moves):
+            if new in trail:
+                trail.add(old)
+        for old, new in self._moves:
+            if old in trail:
+                trail.add(new)
+        return trail
 
-        def add(name: int | str) -> None:
-            if (address := ids.parse(name) if isinstance(name, str) else name) is not None:
-                known.update((address, ids.text_of(address)))
+    def read_history(self, trail: Set[int]) -> History:
+        """Returns the last EVENTS_MAX events of these addresses, and the purges and deletions that ended them."""
+        calls = [
+            call
+            for call in self._ring
+            if not trail.isdisjoint(call.addresses) or (call.to.addresses and not trail.isdisjoint(call.to.addresses))
+        ]
+        lines = [line for call in calls[-EVENTS_MAX - 1 :] for line in call.list_events(trail)]
+        uids = {uid for line in lines for uid in (line.uid, line.to_uid)}
+        ends = [end.to_line() for end in self._ends if end.uid in uids]
+        return History(lines[-EVENTS_MAX:] + select_ends(lines, ends), is_whole=len(lines) <= EVENTS_MAX)
 
-        for name in names:
-            add(name)
-        for old, new in self._links:
-            if old in known:
-                add(new)
-        trail = {one for one in known if isinstance(one, int)}
-        calls = [call for call in self._ring if not trail.isdisjoint(call.addresses)]
-        return trail, [(call.uid, call.event) for call in calls[-TRACE_EVENTS_MAX:]]
-
-    def archived(self, source: Queue, target: Queue, messages: Sequence[tuple[int, Message]]) -> None:
-        self.moved(source, target, messages)
-
-    def history(self, queue: Queue, address: int) -> list[Event]:
-        """Returns the last steps of a message in this queue, oldest first, as far as the ring has them."""
-        found = [call.event for call in self._ring if call.uid == queue.uid and address in call.addresses]
-        return found[-HISTORY_EVENTS_MAX:]
+    def get_deleted(self, uid: int) -> Queue | None:
+        """Returns a queue as it was when it was deleted, if it is among the last QUEUES_MAX that this node deleted."""
+        return self._deleted.get(uid)
 
     def holders(self, queue: Queue, addresses: Sequence[int]) -> dict[int, tuple[str, int]]:
         """Returns who received each of these last, and when, as far as the ring has them."""
@@ -181,7 +241,7 @@ class RecentEvents(NullListener):
         for call in reversed(self._ring):
             if not wanted:
                 break
-            if call.uid == queue.uid and call.name in (EventName.RECEIVED, EventName.FROM_STORE):
+            if call.uid == queue.uid and call.name in _RECEIVES:
                 for address in wanted.intersection(call.addresses):
                     found[address] = (call.who, call.at_ms)
                     wanted.discard(address)
@@ -203,15 +263,19 @@ class RecentEvents(NullListener):
         addresses: tuple[int, ...],
         who: str = "",
         until_ms: int = 0,
-        other: str = "",
+        at_ms: int = 0,
+        to: _Move = _NOWHERE,
     ) -> None:
-        self._append(_Call(self._clock.now_ms(), name, queue.uid, addresses, who, until_ms, other))
-
-    def _append(self, call: _Call) -> None:
+        at_ms = at_ms or self._clock.now_ms()
+        call = _Call(at_ms, name, queue.account, queue.name, queue.uid, queue.generation, addresses, who, until_ms, to)
         self._ring.append(call)
-        self._address_count += len(call.addresses)
+        self._address_count += len(addresses) + len(to.addresses)
         while self._address_count > ADDRESSES_MAX or len(self._ring) > self._calls_max:
-            self._address_count -= len(self._ring.popleft().addresses)
+            oldest = self._ring.popleft()
+            self._address_count -= len(oldest.addresses) + len(oldest.to.addresses)
+
+    def _add_end(self, name: EventName, queue: Queue) -> None:
+        self._ends.append(_Call(self._clock.now_ms(), name, queue.account, queue.name, queue.uid, queue.generation))
 
     def _count(self, uid: int, receiver_id: str, count: int, at_ms: int) -> None:
         of_queue = self._receivers.get(uid)

@@ -17,13 +17,14 @@ from cqs.service.peek import Peeked, browse
 from cqs.store.interface import MoveTask
 
 from ..context import RequestContext
+from ..forms.filter import read_wanted_id
 from ..forms.letter_filter import LetterFilter, read_letter_filter
 from ..queries.dead_letters import Group, Kind, arrived_ms, classify, explain, grouped
 from ..queries.home import read_home_status
 from ..queries.queue_list import QueueListOptions, find
 from ..render.paging import paged
 from ..snippets import ELLIPSIS, Snippets, labelled_snippets, queue_url
-from .messages import read_cursor
+from .messages import lead_to_history, read_cursor
 from .new_queue import NAMES_MAX
 from .queues import build_rows
 
@@ -79,6 +80,8 @@ async def show(context: RequestContext) -> web.StreamResponse:
         weigh=lambda scanned: sum(cost(one.found.message) for one in scanned[0]),
     )
     chosen = await _matching(wanted, scanned)
+    if not chosen and after is None and (history := lead_to_history(context)) is not None:
+        return history
     letters, pages = paged(chosen, context.number("page", 1, 1, SCANNED_MAX), SHOWN_MAX)
     return context.page(
         "dead_letters.html",
@@ -98,6 +101,7 @@ async def show(context: RequestContext) -> web.StreamResponse:
         further="" if after is None else context.here(after=str(after), page=""),
         is_continued=read_cursor(context) is not None,
         asked=wanted.write(),
+        wanted_id=read_wanted_id(context),
         chips=wanted.describe(),
         names=[one.name for one in engine.registry.page(queue.account, "", "", NAMES_MAX)],
         tasks=await _tasks(context, queue),

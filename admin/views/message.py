@@ -9,15 +9,17 @@ from cqs.model.dead_letter_reason import read_failure, remove_failure
 from cqs.model.jobs.job_body import read_task
 from cqs.model.jobs.job_id import read_job_id
 from cqs.model.message import Message
-from cqs.model.queue import Queue
+from cqs.model.queue import Queue, QueueName
 from cqs.service.by_id import Change
 from cqs.service.peek import Peeked, find
 
 from ..context import RequestContext
 from ..exports import attachment
+from ..queries.history import read_journal, read_recent
 from ..queries.home import read_home_status
 from ..render.bodies import KINDS, attribute_text, format_body
 from ..render.envelopes import read_envelope
+from ..responses import redirect
 from ..snippets import Params, Snippets, labelled_snippets, queue_url, snippets
 
 ID_LENGTH_MAX = 200
@@ -25,6 +27,8 @@ ID_LENGTH_MAX = 200
 
 async def show(context: RequestContext) -> web.StreamResponse:
     """Shows the message; if it no longer exists, what is still known about it."""
+    if _is_queue_gone(context):
+        return redirect(context.links.to("/search", id=_read_id(context)))
     queue = context.queue("GetMessage")
     try:
         found = await _found(context, queue)
@@ -32,8 +36,7 @@ async def show(context: RequestContext) -> web.StreamResponse:
         return await _gone(context, queue, error)
     message = found.message
     envelope = read_envelope(message.body)
-    recent_events = context.console.recent_events
-    holders = recent_events.holders(queue, [message.address])
+    holders = context.console.recent_events.holders(queue, [message.address])
     return context.page(
         "message.html",
         queue=queue,
@@ -51,7 +54,7 @@ async def show(context: RequestContext) -> web.StreamResponse:
         job_id=read_job_id(message),
         failure=read_failure(message.attributes),
         md5=digests.of_body(message),
-        history=recent_events.history(queue, message.address),
+        history=await read_recent(context, [message.message_id, ids.text_of(message.address)]),
         expires_ms=message.sent_ms + queue.settings.retention_ms,
         address=ids.text_of(message.address),
         snippets=snippets(context, ("SendMessage", send_params(queue_url(context, queue), message))),
@@ -62,14 +65,14 @@ async def show(context: RequestContext) -> web.StreamResponse:
 async def show_journal(context: RequestContext) -> web.StreamResponse:
     """Shows the message's events in the event journal, even if it no longer exists; only on request, because it reads
     files. A page of its own, or a part of the message's page."""
-    queue = context.queue("GetMessage")
-    directory = context.console.about.journal
-    address = context.parts["message"][:ID_LENGTH_MAX].lower()
-    is_there = directory is not None and ids.parse(address) is not None
-    found = None
-    if directory is not None and is_there:
-        found = await context.console.searches.search(directory, address, queue.account)
-    return context.page("journal.html", queue=queue, tab="messages", address=address, found=found, is_still=True)
+    if _is_queue_gone(context):
+        return redirect(context.links.to("/search", id=_read_id(context)))
+    queue, address = context.queue("GetMessage"), _read_id(context)
+    found, _ = await read_journal(context, address)
+    names = await context.names()
+    return context.page(
+        "journal.html", queue=queue, tab="messages", address=address, found=found, names=names, is_still=True
+    )
 
 
 async def download_body(context: RequestContext) -> web.StreamResponse:
@@ -113,9 +116,7 @@ def _acts(context: RequestContext, queue: Queue, found: Peeked) -> Snippets:
 
 
 async def _gone(context: RequestContext, queue: Queue, error: ResourceNotFound) -> web.StreamResponse:
-    address = context.parts["message"][:ID_LENGTH_MAX].lower()
-    number = ids.parse(address)
-    history = context.console.recent_events.history(queue, number) if number is not None else []
+    address = _read_id(context)
     return context.page(
         "message_gone.html",
         status=404,
@@ -123,11 +124,24 @@ async def _gone(context: RequestContext, queue: Queue, error: ResourceNotFound) 
         where=await read_home_status(context, queue),
         tab="messages",
         address=address,
-        history=history,
+        history=await read_recent(context, [address]),
         names=await context.names(),
         problem=error.text,
         doubt=error.hint,
     )
+
+
+def _read_id(context: RequestContext) -> str:
+    return context.parts["message"][:ID_LENGTH_MAX].lower()
+
+
+def _is_queue_gone(context: RequestContext) -> bool:
+    """Returns whether a page was asked for with a message's id, in a missing queue of an account that the viewer
+    sees."""
+    name = QueueName(context.parts["account"], context.parts["queue"])
+    is_id = ids.parse(_read_id(context)) is not None
+    is_missing = context.viewer.sees(name.account) and not context.console.engine.registry.has(name)
+    return is_id and is_missing and not context.is_refresh
 
 
 async def _found(context: RequestContext, queue: Queue) -> Peeked:

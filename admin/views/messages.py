@@ -23,8 +23,9 @@ from cqs.service.by_id import Change
 from cqs.service.peek import Peeked, peek
 
 from ..context import RequestContext
-from ..forms.filter import FIELDS, describe_unused, is_filtering, read_filter
+from ..forms.filter import FIELDS, describe_unused, is_filtering, read_filter, read_wanted_id
 from ..queries.home import read_home_status
+from ..responses import redirect
 from ..snippets import ELLIPSIS, Params, Snippets, labelled_snippets, queue_url
 
 ROWS_PER_STEP = 50
@@ -57,6 +58,8 @@ async def show(context: RequestContext) -> web.StreamResponse:
         is_fresh=not context.is_refresh or bool(context.query("part")),
         weigh=lambda found: sum(cost(one.message) for one in found.found),
     )
+    if not step.found and not step.after and (history := lead_to_history(context)) is not None:
+        return history
     has_groups = (
         queue.settings.is_fifo or context.query("groups") == "1" or any(one.message.group for one in step.found)
     )
@@ -75,12 +78,22 @@ async def show(context: RequestContext) -> web.StreamResponse:
         counts=None if is_rows else await _counts(context, queue),
         asked={name: context.query(name) for name in FIELDS},
         is_filtering=is_filtering(context),
+        wanted_id=read_wanted_id(context),
         unused=describe_unused(context),
         chips=[
             (f"{name}: {context.query(name)}", context.here(**_without(name))) for name in FIELDS if context.query(name)
         ],
         snippets=_snippets(context, queue, state),
     )
+
+
+def lead_to_history(context: RequestContext) -> web.StreamResponse | None:
+    """Returns a redirect to the history of the id that a list was searched for in vain. Returns None for any other
+    search, for one that continues an earlier one, and for a list that is refreshed or reports an action."""
+    wanted = read_wanted_id(context)
+    if not wanted or context.query("seen") or context.query("after") or context.is_refresh or context.flash:
+        return None
+    return redirect(context.links.to("/search", id=wanted))
 
 
 def _snippets(context: RequestContext, queue: Queue, state: State) -> Snippets:

@@ -7,6 +7,7 @@ from cqs.model.queue import Queue
 
 from ..context import RequestContext
 from ..forms.filter import normalize_id
+from ..queries.history import read_journal, read_recent
 from ..queries.whereabouts import locate
 from .message import ID_LENGTH_MAX
 from .messages import STATES
@@ -18,30 +19,28 @@ async def show(context: RequestContext) -> web.StreamResponse:
     console, wanted = context.console, normalize_id(context.query("id").strip()[:ID_LENGTH_MAX])
     if not wanted:
         return context.page("search.html", wanted="")
-    everything = console.engine.registry.of_account(context.account)
-    queues = {one.uid: one for one in everything if context.may_on_queue("GetMessage", one)}
-    denied = {one.name for one in everything if one.uid not in queues}
-    names, journal = {wanted}, None
-    if console.about.journal is not None and ids.parse(wanted) is not None:
-        journal = await console.searches.search(console.about.journal, wanted, context.account, is_following=True)
-        names.update(name for line in journal.lines for name in (line.address, line.to_address))
-    trail, steps = console.recent_events.trace(names)
-    lines = [line for line in journal.lines if line.queue not in denied] if journal else []
-    history = [(queues[uid], event) for uid, event in steps if uid in queues]
-    likely = {queue.name for queue, _ in history} | {name for line in lines for name in (line.queue, line.to_queue)}
+    queues = [
+        one for one in console.engine.registry.of_account(context.account) if context.may_on_queue("GetMessage", one)
+    ]
+    journal, names = await read_journal(context, wanted)
+    recent, trail = await read_recent(context, names), console.recent_events.follow(names)
+    lines = recent.lines + (journal.lines if journal else [])
+    likely = {name for line in lines for name in (line.queue, line.to_queue)}
 
     def rank(queue: Queue) -> tuple[bool, bool]:
         return queue.name not in likely, queue.pool is None
 
-    where = await locate(console.engine, sorted(queues.values(), key=rank), wanted, sorted(trail))
+    where = await locate(console.engine, sorted(queues, key=rank), wanted, sorted(trail))
+    if not where.found.keys() <= trail:
+        recent = await read_recent(context, [*names, *ids.texts_of(list(where.found))])
     return context.page(
         "search.html",
         wanted=wanted,
         where=where,
-        rows=[(ids.text_of(address), queue, STATES[state]) for address, (queue, state) in sorted(where.found.items())],
-        history=history,
+        rows=[(ids.text_of(address), location) for address, location in sorted(where.found.items())],
+        states=STATES,
+        recent=recent,
         journal=journal,
-        lines=lines,
         queue_count=len(queues),
         has_trail=bool(trail),
         names=await context.names(),

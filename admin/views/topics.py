@@ -28,6 +28,7 @@ from ..queries.topics import (
     find_topic,
 )
 from ..render.paging import paged
+from ..responses import redirect
 from .new_queue import NAMES_MAX
 
 PAGE_SIZE = 50
@@ -56,6 +57,8 @@ async def show_all(context: RequestContext, form: Form = _EMPTY, error: CqsError
     )
     text = context.query("q").strip()
     own = [row for row in everything if row.key.account == context.account and text.lower() in row.key.name.lower()]
+    if not own and error is None and ids.read_time_ms(text.lower()):
+        return redirect(context.links.to("/search", id=text))
     rows, pages = paged(own, context.number("page", 1, 1, len(own)), PAGE_SIZE)
     accounts = sorted(filter(context.viewer.sees, {context.account, *(row.key.account for row in everything)}))
     shown = [(row, engine.metrics.topics.get(row.key)) for row in rows]

@@ -9,7 +9,8 @@ import pytest
 
 from cqs.admin.console import About
 from cqs.admin.state import journal_search
-from cqs.admin.state.journal_search import WAITING_MAX, JournalSearches, SearchResult, search
+from cqs.admin.state.history import History
+from cqs.admin.state.journal_search import WAITING_MAX, JournalSearches, search
 from cqs.errors import ServiceUnavailable
 from cqs.events import VERSION, EventName, Line
 from cqs.telemetry.journal.files import build_name
@@ -52,7 +53,7 @@ def folder(tmp_path: Path) -> Path:
 
 
 def test_events_of_one_message_are_found_in_order(folder: Path) -> None:
-    found = search(folder, MESSAGE, ACCOUNT)
+    found = search(folder, {MESSAGE}, ACCOUNT)
 
     assert [line.event for line in found.lines] == [EventName.SENT, EventName.RECEIVED, EventName.DELETED]
     assert (found.files, found.is_whole) == (2, True)
@@ -64,7 +65,7 @@ def test_a_damaged_file_hides_no_other(folder: Path) -> None:
     )
     (folder / build_name("n1", "0123456789abc", 1_790_000_000_000, 4)).write_bytes(MESSAGE.encode() + b"\n\xff\n")
 
-    found = search(folder, MESSAGE, ACCOUNT)
+    found = search(folder, {MESSAGE}, ACCOUNT)
 
     assert (len(found.lines), found.is_whole) == (3, False)
 
@@ -75,19 +76,19 @@ def test_others_of_the_same_line_are_not_found(tmp_path: Path) -> None:
     bench.journal.moved(QUEUE, QUEUE, [(one.address, bench.message()), (9, bench.message())])
     bench.flush()
 
-    found = search(tmp_path, one.message_id, QUEUE.account).lines
+    found = search(tmp_path, {one.message_id}, QUEUE.account).lines
 
     assert [(line.event, line.address) for line in found] == [
         (EventName.SENT, one.message_id),
         (EventName.MOVED, one.message_id),
     ]
-    assert [line.event for line in search(tmp_path, found[1].to_address, QUEUE.account).lines] == [EventName.MOVED]
+    assert search(tmp_path, {found[1].to_address}, QUEUE.account).lines == found
 
 
 def test_a_search_is_bounded(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(journal_search, "EVENTS_MAX", 2)
 
-    found = search(folder, MESSAGE, ACCOUNT)
+    found = search(folder, {MESSAGE}, ACCOUNT)
 
     assert len(found.lines) == 2
     assert not found.is_whole
@@ -96,14 +97,14 @@ def test_a_search_is_bounded(folder: Path, monkeypatch: pytest.MonkeyPatch) -> N
 def test_so_many_bytes_are_read_and_no_more(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(journal_search, "BYTES_MAX", 100)
 
-    found = search(folder, MESSAGE, ACCOUNT)
+    found = search(folder, {MESSAGE}, ACCOUNT)
 
     assert found.files == 1
     assert not found.is_whole
 
 
 def test_without_a_folder_nothing_is_found(tmp_path: Path) -> None:
-    assert search(tmp_path / "none", MESSAGE, ACCOUNT).lines == []
+    assert search(tmp_path / "none", {MESSAGE}, ACCOUNT).lines == []
 
 
 async def test_what_happened_in_another_account_is_nobodys_business(folder: Path) -> None:
@@ -132,7 +133,7 @@ async def test_the_page_shows_what_the_journal_has_of_a_message_that_is_gone(fol
     assert whole.text.count("<h1>") == 1
     assert page.words.startswith("Sent ")
     assert "Deleted" in page.words
-    assert "The whole journal was searched: 2 files." in page.words
+    assert "This node’s journal folder was searched: 2 files." in page.words
     assert "this is not a message ID" in nonsense.words
 
 
@@ -150,7 +151,7 @@ async def test_a_publish_is_found_by_its_id_and_by_that_of_a_copy(tmp_path: Path
     of_publish = await desk.get(f"/q/{ACCOUNT}/orders/messages/{published.message_id}/journal", HX_Request="true")
 
     await desk.client.close()
-    delivered = f"orders on api-1, delivered: publish {published.message_id} to {arn_of('news', 'sns')}"
+    delivered = f"delivered: publish {published.message_id} to {arn_of('news', 'sns')}"
     assert delivered in of_copy.words
     assert delivered in of_publish.words
     assert (
@@ -168,19 +169,19 @@ async def test_the_journal_is_searched_once_at_a_time_and_few_wait(
     searches = JournalSearches()
     at_once, all_have_asked = WAITING_MAX + 1, threading.Event()
 
-    def watched(*arguments: object) -> SearchResult:
+    def watched(*arguments: object) -> History:
         running.append(1)
         assert all_have_asked.wait(60)
         run_concurrently.append(len(running))
         running.pop()
-        return SearchResult([], 0, True)
+        return History([], is_whole=True)
 
     monkeypatch.setattr(journal_search, "search", watched)
-    asked = [asyncio.create_task(searches.search(folder, MESSAGE, ACCOUNT)) for _ in range(at_once + 3)]
+    asked = [asyncio.create_task(searches.search(folder, {MESSAGE}, ACCOUNT)) for _ in range(at_once + 3)]
     await asyncio.sleep(0)
     all_have_asked.set()
     answers = await asyncio.gather(*asked, return_exceptions=True)
 
     assert run_concurrently == [1] * at_once
     assert [isinstance(one, ServiceUnavailable) for one in answers] == [False] * at_once + [True] * 3
-    assert (await searches.search(folder, MESSAGE, ACCOUNT)).is_whole
+    assert (await searches.search(folder, {MESSAGE}, ACCOUNT)).is_whole

@@ -221,7 +221,7 @@ async def test_of_a_message_that_is_gone_its_life_is_still_told(desk: Desk, orde
     page = await desk.get(f"{ORDERS}/messages/{message.message_id}")
 
     assert page.status == 404
-    assert "Sent now Deleted now" in page.words
+    assert page.words.index("Sent in orders") < page.words.index("Deleted in orders")
 
 
 async def test_a_delayed_message_of_a_fifo_queue_is_not_offered_to_be_sent_now(desk: Desk) -> None:

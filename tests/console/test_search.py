@@ -7,7 +7,7 @@ from urllib.parse import urlencode
 import pytest
 
 from cqs.admin.console import About
-from cqs.admin.state.journal_search import follow
+from cqs.admin.state.journal_search import search
 from cqs.events import VERSION, EventName, Line
 from cqs.model import ids
 from cqs.model.identity import Mode, Role
@@ -29,6 +29,7 @@ from tests.support.engine import ACCOUNT, make_bench
 from tests.unit.service.moves.dead_letters import carry_out
 
 pytestmark = pytest.mark.slow
+NEWS = f"arn:aws:sns:us-east-1:{ACCOUNT}:news"
 ARCHIVE = f"/q/{ACCOUNT}/archive"
 
 
@@ -60,8 +61,8 @@ async def test_the_search_field_leads_to_an_archived_message(desk, is_remembered
 
     page = await desk.get(f"/queues?q={sent.upper()}")
 
-    assert list_places(page) == ["Ready in archive"]
-    assert ("Moved in billing" in page.words) is is_remembered
+    assert f"Where it is now Ready in archive {sent}" in page.words
+    assert ("Archived from billing to archive" in page.words) is is_remembered
     assert "order 7" in (await desk.get(re.search(r'href="/ADMIN([^"]+)">Ready', page.text)[1])).words
 
 
@@ -78,7 +79,7 @@ async def test_the_first_id_leads_through_a_redrive_and_then_to_the_time_line(de
     await desk.bench.store.delete(billing, [again.address])
     await desk.bench.engine.coherence.transfer.updates.remove(billing, [again.address])
     gone = await desk.get(f"/search?id={sent}")
-    assert "No message with this id was found. Recent events Sent in billing" in gone.words
+    assert "No message with this id was found in a queue. Recent events Sent in billing" in gone.words
     assert "The event journal is off." in gone.words
 
 
@@ -130,7 +131,7 @@ async def test_the_journal_leads_from_a_publish_through_moves_that_the_node_has_
     await desk.bench.send(billing, "x")
     (now,) = await desk.bench.stored(billing)
     events = [
-        (EventName.PUBLISHED, "billing", copy, {"publish_id": first, "topic": "news", "outcome": "delivered"}),
+        (EventName.PUBLISHED, "billing", copy, {"publish_id": first, "topic": NEWS, "outcome": "delivered"}),
         (EventName.MOVED, "billing", copy, {"to_queue": "dead", "to_address": dead}),
         (EventName.MOVED, "dead", dead, {"to_queue": "billing", "to_address": now.message_id}),
         (EventName.SENT, "billing", other, {}),
@@ -142,10 +143,10 @@ async def test_the_journal_leads_from_a_publish_through_moves_that_the_node_has_
     page = await desk.get(f"/search?id={first}")
 
     await desk.client.close()
-    assert follow(tmp_path, first, ACCOUNT).lines == lines[:3]
+    assert search(tmp_path, {first}, ACCOUNT).lines == lines[:3]
     assert list_places(page) == ["Ready in billing"]
-    assert "dead on n1, to billing" in page.words
-    assert "The whole journal was searched: 1 file." in page.words
+    assert "Moved from dead to billing" in page.words
+    assert "This node’s journal folder was searched: 1 file." in page.words
 
 
 async def test_a_range_of_an_archive_is_listed_counted_and_replayed(desk):

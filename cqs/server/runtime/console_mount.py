@@ -79,6 +79,7 @@ def _about(engine: Engine, config: Config, cache: CacheServers, troubles: Callab
         data="" if config.storage.is_in_memory else str(folder),
         reports=Path(reports).expanduser() if (reports := config.monitoring.reports_dir) else folder / "reports",
         journal=wiring.journal_folder(config),
+        is_journal_sampled=config.journaling.journal == "sampled",
         journal_url=config.journaling.journal_url,
         audit_url=config.monitoring.audit_url,
         metrics_token=config.monitoring.metrics_token,
