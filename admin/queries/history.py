@@ -4,7 +4,7 @@ Each queue and topic that an event names is judged by its recorded account and n
 or topic. Unless this node remembers that policy, only an administrator, who could have changed it, sees the events.
 """
 
-from collections.abc import Iterable
+from collections.abc import Set
 
 from msgspec.structs import replace
 
@@ -19,11 +19,9 @@ from ..state.history import History
 from .topics import may_read_topic
 
 
-async def read_recent(context: RequestContext, names: Iterable[str]) -> History:
-    """Returns what this node remembers of the messages with these ids, before and after their moves. Raises
-    StoreUnavailable."""
-    recent_events = context.console.recent_events
-    return await _censor(context, recent_events.read_history(recent_events.follow(names)))
+async def read_recent(context: RequestContext, trail: Set[int]) -> History:
+    """Returns what this node remembers of the addresses of a trail (`RecentEvents.follow`). Raises StoreUnavailable."""
+    return await _censor(context, context.console.recent_events.read_history(trail))
 
 
 async def read_journal(context: RequestContext, wanted: str) -> tuple[History | None, set[str]]:

@@ -36,7 +36,7 @@ CALLS_MAX = 50_000
 ADDRESSES_MAX = 200_000
 """The most addresses that all calls in the ring may hold together. One import or expiry has hundreds."""
 LINKS_MAX = 50_000
-"""The most links of each kind, which take about 10 MB."""
+"""The most links of each kind, which take up to 12 MB."""
 RECEIVERS_MAX = 32
 QUEUES_MAX = 2_000
 LOSS_KEPT_MS = 3_600_000

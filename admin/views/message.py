@@ -36,7 +36,8 @@ async def show(context: RequestContext) -> web.StreamResponse:
         return await _gone(context, queue, error)
     message = found.message
     envelope = read_envelope(message.body)
-    holders = context.console.recent_events.holders(queue, [message.address])
+    recent_events = context.console.recent_events
+    holders = recent_events.holders(queue, [message.address])
     return context.page(
         "message.html",
         queue=queue,
@@ -54,7 +55,7 @@ async def show(context: RequestContext) -> web.StreamResponse:
         job_id=read_job_id(message),
         failure=read_failure(message.attributes),
         md5=digests.of_body(message),
-        history=await read_recent(context, [message.message_id, ids.text_of(message.address)]),
+        history=await read_recent(context, recent_events.follow([message.message_id, ids.text_of(message.address)])),
         expires_ms=message.sent_ms + queue.settings.retention_ms,
         address=ids.text_of(message.address),
         snippets=snippets(context, ("SendMessage", send_params(queue_url(context, queue), message))),
@@ -124,7 +125,7 @@ async def _gone(context: RequestContext, queue: Queue, error: ResourceNotFound) 
         where=await read_home_status(context, queue),
         tab="messages",
         address=address,
-        history=await read_recent(context, [address]),
+        history=await read_recent(context, context.console.recent_events.follow([address])),
         names=await context.names(),
         problem=error.text,
         doubt=error.hint,

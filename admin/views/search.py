@@ -23,7 +23,8 @@ async def show(context: RequestContext) -> web.StreamResponse:
         one for one in console.engine.registry.of_account(context.account) if context.may_on_queue("GetMessage", one)
     ]
     journal, names = await read_journal(context, wanted)
-    recent, trail = await read_recent(context, names), console.recent_events.follow(names)
+    trail = console.recent_events.follow(names)
+    recent = await read_recent(context, trail)
     lines = recent.lines + (journal.lines if journal else [])
     likely = {name for line in lines for name in (line.queue, line.to_queue)}
 
@@ -32,7 +33,7 @@ async def show(context: RequestContext) -> web.StreamResponse:
 
     where = await locate(console.engine, sorted(queues, key=rank), wanted, sorted(trail))
     if not where.found.keys() <= trail:
-        recent = await read_recent(context, [*names, *ids.texts_of(list(where.found))])
+        recent = await read_recent(context, console.recent_events.follow([*names, *ids.texts_of(list(where.found))]))
     return context.page(
         "search.html",
         wanted=wanted,
