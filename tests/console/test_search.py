@@ -81,6 +81,7 @@ async def test_the_first_id_leads_through_a_redrive_and_then_to_the_time_line(de
     gone = await desk.get(f"/search?id={sent}")
     assert "No message with this id was found in a queue. Recent events Sent in billing" in gone.words
     assert "The event journal is off." in gone.words
+    assert "in this account. The messages" in gone.words
 
 
 @pytest.mark.parametrize(("is_remembered", "raw"), [(True, ["Ready in raw"]), (False, [])])
