@@ -70,7 +70,6 @@ def make_application(console: Console, receive: Receive, reserve: Reserve) -> we
 
 async def _shut_down(application: web.Application) -> None:
     await application[CONSOLE].pending_changes.end()
-    await application[CONSOLE].jobs.end()
     await application[CONSOLE].health.end()
     await application[CONSOLE].remote_nodes.end()
     await application[CONSOLE].live_audit.end()

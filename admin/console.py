@@ -19,7 +19,6 @@ from .render.assets import Assets
 from .render.templates import Templates
 from .security.session import Sessions
 from .security.throttle import Throttle
-from .state.jobs import Jobs
 from .state.journal_search import JournalSearches
 from .state.live_audit import NOT_ANSWERED, LiveAudit, fetch_live_audit
 from .state.pending import PendingChanges
@@ -81,7 +80,6 @@ class Console:
     throttle: Throttle
     change_log: ChangeLog
     recent_events: RecentEvents
-    jobs: Jobs
     pending_changes: PendingChanges
     health: HealthProbe
     remote_nodes: RemoteNodesProbe
@@ -93,7 +91,7 @@ class Console:
 
 
 NUMBERS_MAX = 10**14
-"""Changes and jobs are numbered from a random start below this, so that a number has no meaning for another worker or
+"""Changes are numbered from a random start below this, so that a number has no meaning for another worker or
 node, which may get the next request."""
 CONSOLE = web.AppKey("console", Console)
 
@@ -128,7 +126,6 @@ def make_console(
         throttle=Throttle(engine.clock),
         change_log=change_log or engine.change_log,
         recent_events=recent_events or RecentEvents(engine.clock),
-        jobs=Jobs(engine.clock, first=engine.rng.randrange(NUMBERS_MAX)),
         pending_changes=pending_changes or PendingChanges(engine.clock, first=engine.rng.randrange(NUMBERS_MAX)),
         health=HealthProbe(engine),
         remote_nodes=RemoteNodesProbe(engine),

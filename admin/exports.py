@@ -1,8 +1,7 @@
 """Downloads: tables as CSV, and queues as the TOML that `cqs serve` reads (`[[queue]]`). Always sent as attachments.
 
 Message bodies are untrusted, and a spreadsheet evaluates a cell that starts like a formula, so such a start is prefixed
-with a quote. This also applies in the middle of a text: a spreadsheet set to semicolons or tabs ignores our commas and
-quotes, and starts a new cell after each of its own separators and each line break.
+with a quote. The rest of a cell stays as it is.
 """
 
 import asyncio
@@ -20,8 +19,7 @@ from cqs.model.options.table import PAUSED
 from cqs.model.queue import Queue, name_of_arn
 from cqs.service.queue_attributes import to_attributes
 
-_BLANK = ("\t", "\r", "\n", "\0")
-_CELL_START = re.compile(r'((?:\A|[;\t\r\n])[\s\0";]*+)(?=([=+\-@\uff1d\uff0b\uff0d\uff20])?)')
+_FORMULA = re.compile(r'[\t\r\n\0]|[\s\0"]*+[=+\-@\uff1d\uff0b\uff0d\uff20]')
 _NUMBER = re.compile(r"-?[0-9]+(\.[0-9]+)?")
 _PLAIN_NAME = re.compile(r"[^A-Za-z0-9._-]+")
 
@@ -61,10 +59,7 @@ def as_toml(queues: Sequence[Queue], home: str) -> bytes:
 
 def _cell(value: object) -> str:
     text = "" if value is None else str(value)
-    if _NUMBER.fullmatch(text):
-        return text
-    harmless = _CELL_START.sub(lambda start: start[1] + ("'" if start[2] else ""), text)
-    return "'" + harmless if harmless.startswith(_BLANK) else harmless
+    return "'" + text if _FORMULA.match(text) and not _NUMBER.fullmatch(text) else text
 
 
 def _declared(queue: Queue, home: str, is_dead_letter_queue: bool) -> str:

@@ -207,8 +207,6 @@ ROUTES: tuple[Page | Action, ...] = (
     Page("/moves", moves.show_all),
     Page("/moves/task", moves.show_task),
     Action("/moves/task/stop", stop_move.task, "CancelMessageMoveTask"),
-    Page("/moves/job/{job}", moves.show_job),
-    Action("/moves/job/{job}/stop", stop_move.job, "StopJob", permission="CancelMessageMoveTask"),
     Page("/nodes", nodes.show),
     Action("/nodes/drain", drain_node.drain, "DrainNode"),
     Action("/nodes/resume", drain_node.resume, "ResumeNode", permission="DrainNode"),

@@ -2,10 +2,15 @@
 (`cqs.service.by_id`)."""
 
 from collections.abc import Sequence
+from contextlib import suppress
 
-from cqs.model import limits
+from cqs.cache.interface import State
+from cqs.errors import CacheUnavailable, StoreUnavailable
+from cqs.model import ids, limits
 from cqs.model.queue import Queue
-from cqs.service.by_id import IDS_MAX, PERMISSION_OF, Change, change
+from cqs.service.by_id import IDS_MAX, PERMISSION_OF, Change, Miss, change
+from cqs.service.engine import Engine
+from cqs.service.peek import look_up
 from cqs.telemetry.changes import notes
 
 from ..context import ActionResult, RequestContext
@@ -47,12 +52,39 @@ async def act(context: RequestContext, form: Form) -> ActionResult:
         log_items = schedule(context, "ChangeMessages", will, queue.account, about, work, lambda lines: lines[0].error)
         text = f"{will} in {counted(pending_changes.wait_s, 'second')}, unless consumers delete them first."
     else:
-        missed = len(await change(context.console.engine, queue, wanted, what, sender_id, hide_ms))
-        text = f"{counted(len(wanted) - missed, 'message')} {_PAST[what]}."
-        if missed:
-            text += f" {counted(missed, 'was', 'were')} already gone or in another state."
+        missed = await change(context.console.engine, queue, wanted, what, sender_id, hide_ms)
+        text = await _describe_outcome(context.console.engine, queue, what, wanted, missed)
         log_items = _lines(queue, what, wanted)
     return ActionResult(text, path, log_items=log_items)
+
+
+async def _describe_outcome(
+    engine: Engine, queue: Queue, what: Change, wanted: Sequence[str], missed: Sequence[Miss]
+) -> str:
+    """Says what has become of the messages. On a queue with a back-off, a message that leaves flight is not visible
+    yet, and is out of reach of further changes of its visibility."""
+    has_backoff = what in (Change.REVEAL, Change.HIDE) and engine.registry.build_backoff(queue) is not None
+    waiting = {one for one in wanted if has_backoff and await _is_backing_off(engine, queue, one)}
+    untouched = {one.message_id for one in missed}
+    changed = len(set(wanted) - untouched - waiting)
+    told = [f"{counted(changed, 'message')} {_PAST[what]}."] if changed or not waiting else []
+    if began := len(waiting - untouched):
+        told.append(f"{counted(began, 'message')} left flight, and will be visible after the queue's back-off.")
+    if already := len(waiting & untouched):
+        told.append(f"{counted(already, 'message was', 'messages were')} not changed, since a back-off has begun.")
+    if gone := len(untouched - waiting):
+        told.append(f"{counted(gone, 'was', 'were')} already gone or in another state.")
+    return " ".join(told)
+
+
+async def _is_backing_off(engine: Engine, queue: Queue, address_text: str) -> bool:
+    """Returns whether the message is delayed after a receive; False if that can't be found out now."""
+    if (address := ids.parse(address_text.lower())) is not None:
+        with suppress(CacheUnavailable, StoreUnavailable):
+            for shard in queue.list_readable():
+                if entry := await look_up(engine, shard, address):
+                    return entry.state is State.DELAYED and entry.receive_count > 0
+    return False
 
 
 def _lines(queue: Queue, what: str, message_ids: Sequence[str]) -> list[notes.Change]:

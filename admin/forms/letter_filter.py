@@ -1,4 +1,4 @@
-"""The filter of dead letters, which their list, their download, and the count and the job of a redrive share.
+"""The filter of dead letters, which their list, their download, and the count and the task of a redrive share.
 
 In a URL or a form, a field that is empty or absent matches any dead letter. `without=from` selects those that were sent
 directly, and `without=error` those that report no error; `without=from,error` asks for both.
@@ -9,11 +9,11 @@ from datetime import UTC
 
 from msgspec.structs import asdict, replace
 
-from cqs.model.message import Message
+from cqs.model.letter_kind import Kind
+from cqs.model.message_filter import Filter
 from cqs.util.moment import write_moment
 
-from ..queries.dead_letters import Kind, classify
-from .filter import MessageFilter, list_unused, parse_filter
+from .filter import list_unused, parse_filter
 from .parse import BadInput
 
 _MAY_BE_EMPTY = ("from", "error")
@@ -22,12 +22,8 @@ _LABELS = {"text": "search", "shape": "like"}
 _SHARED = ("text", "attribute", "since", "until")
 
 
-class LetterFilter(MessageFilter, frozen=True, kw_only=True):
-    """Extends the filter of messages by the parts of a dead letter's `Kind`. None matches any value, and "" only the
-    empty one."""
-
-    shape: str | None = None
-    error: str | None = None
+class LetterFilter(Filter, frozen=True, kw_only=True):
+    """Writes a filter of dead letters as the fields of a form, and in words."""
 
     @property
     def is_filtering(self) -> bool:
@@ -37,13 +33,9 @@ class LetterFilter(MessageFilter, frozen=True, kw_only=True):
         """Returns the filter of all dead letters of this kind in the same range of times."""
         return LetterFilter(**asdict(kind), since_ms=self.since_ms, until_ms=self.until_ms)
 
-    def matches(self, message: Message, kind: Kind | None = None) -> bool:
-        """Returns whether the dead letter meets all conditions. `kind` saves classifying it again."""
-        if self.shape is not None or self.error is not None:
-            kind = kind or classify(message)
-            if self.shape not in (None, kind.shape) or self.error not in (None, kind.error):
-                return False
-        return super().matches(message)
+    def to_filter(self) -> Filter:
+        """Returns the same conditions as a move task stores them."""
+        return Filter(**asdict(self))
 
     def write(self) -> dict[str, str]:
         """Returns the fields from which `read_letter_filter` makes this filter again, also at a later time."""

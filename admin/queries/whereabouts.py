@@ -12,14 +12,13 @@ from dataclasses import dataclass, field
 
 from cqs.cache.interface import State
 from cqs.model import ids
+from cqs.model.envelopes import read_envelope
 from cqs.model.message import Message
 from cqs.model.message_filter import Filter, list_ids
 from cqs.model.queue import Queue
 from cqs.service import peek
 from cqs.service.counts import filter_nonempty
 from cqs.service.engine import Engine
-
-from ..render.envelopes import read_envelope
 
 SEARCH_S_MAX = 5.0
 FOUND_MAX = 200

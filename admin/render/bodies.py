@@ -1,9 +1,9 @@
 """Displays a message's body: as text, as indented JSON, as hex, as base64. Bodies are untrusted: the result is text,
 which the templates escape; a large body is truncated, and can be downloaded whole."""
 
-import json
+import re
 from base64 import b64encode
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 import msgspec
 
@@ -16,7 +16,7 @@ PREVIEW_MAX = 140
 HEX_BYTES_MAX = 16_384
 _HEX_ROW = 16
 _JSON_MAX = 1_500_000
-_lines = json.JSONEncoder(indent=2, ensure_ascii=False)
+_TOKEN = re.compile(r'"(?:[^"\\]++|\\.)*+"|[][{},:]|[^][{},:\s]+')
 
 
 class FormattedBody(msgspec.Struct, frozen=True):
@@ -53,16 +53,31 @@ def format_body(body: str, wanted: str) -> FormattedBody:
 
 
 def pretty_json(body: str, length_max: int) -> str | None:
-    """Indents a JSON object or array, with every control character escaped, and returns the first `length_max`
-    characters or slightly more. Returns None for any other body."""
+    """Indents a JSON object or array, and returns the first `length_max` characters, with the invisible ones made
+    visible. Only white space changes: numbers, escapes and repeated keys stay as written. Returns None for any other
+    body."""
     if not body.lstrip(" \t\r\n").startswith(("{", "[")) or len(body) > _JSON_MAX:
         return None
     try:
-        value = msgspec.json.decode(body)
-        text = _beginning(_lines.iterencode(value), length_max)
+        msgspec.json.decode(body, type=msgspec.Raw)
     except ValueError, RecursionError:
         return None
-    return visible(text)
+    return visible(_beginning(_indent(body), length_max))
+
+
+def _indent(body: str) -> Iterator[str]:
+    """Yields valid JSON in indented parts. `msgspec.json.format` can't stop early, and a deeply nested body of 1 MiB
+    would become gigabytes."""
+    depth, is_opened = 0, False
+    for match in _TOKEN.finditer(body):
+        token = match[0]
+        is_closing = token in ("]", "}")
+        depth -= is_closing
+        if is_opened != is_closing:  # An empty object or array stays on its line.
+            yield "\n" + "  " * depth
+        is_opened = token in ("[", "{")
+        depth += is_opened
+        yield ",\n" + "  " * depth if token == "," else ": " if token == ":" else token
 
 
 def _beginning(parts: Iterable[str], length: int) -> str:

@@ -1,16 +1,17 @@
 """Formats numbers, sizes, times and texts: the filters of the templates. Pure."""
 
-import unicodedata
 from datetime import UTC, datetime
 from math import isfinite
 
 from cqs.util.plural import plural
+from cqs.util.visible import cut as cut
+from cqs.util.visible import excerpt as excerpt
+from cqs.util.visible import visible as visible
 
 _STEPS = ((86_400_000, "d"), (3_600_000, "h"), (60_000, "min"), (1_000, "s"))
 _SIZES = ("B", "kB", "MB", "GB", "TB")
 _BIG = ((1_000_000_000, "G"), (1_000_000, "M"), (10_000, "k"))
 NOTHING = "\u2013"
-_INVISIBLE = {"Cc", "Cf", "Co", "Cs", "Zl", "Zp"}
 
 
 def number(value: float | None) -> str:
@@ -122,27 +123,6 @@ def percent(share: float | None) -> str:
     if share is None or not isfinite(share):
         return NOTHING
     return f"{share * 100:.1f} %" if share not in (0.0, 1.0) else f"{share * 100:.0f} %"
-
-
-def visible(text: str) -> str:
-    """Returns the text with invisible characters made visible, so that no text looks like another: control characters,
-    directional marks, private-use and unpaired ones become ⟨U+202E⟩. Line ends and tabs stay."""
-    if text.isascii() and text.isprintable():
-        return text
-    return "".join(
-        f"⟨U+{ord(one):04X}⟩" if unicodedata.category(one) in _INVISIBLE and one not in "\n\r\t" else one
-        for one in text
-    )
-
-
-def cut(text: str, length: int) -> str:
-    """Shortens the text to at most `length` characters."""
-    return text if len(text) <= length else text[: length - 1] + "…"
-
-
-def excerpt(text: str, length: int) -> str:
-    """Shortens the text to at most `length` characters, and makes the invisible ones among them visible."""
-    return cut(visible(text[: length + 1]), length)
 
 
 FILTERS = {

@@ -14,12 +14,12 @@ import jinja2
 from jinja2 import Environment, FileSystemBytecodeCache, FileSystemLoader, StrictUndefined
 from jinja2.bccache import Bucket
 
+from cqs.model.envelopes import read_envelope, unwrap
 from cqs.model.options.tag_names import describe_unused_tags
 from cqs.telemetry.audit.statement import name_kind
 from cqs.telemetry.audit.timeline import format_found, format_period
 
 from .bodies import preview
-from .envelopes import read_envelope, unwrap
 from .formats import FILTERS
 from .sparkline import sparkline
 

@@ -144,10 +144,6 @@ class RecentEvents(NullListener):
     def published(self, topic: Topic, published: Sequence[Published]) -> None:
         self._links.extend([(one.message_id, copy.message_id) for one in published for copy in one.copies])
 
-    def link(self, old_id: str, new_id: str) -> None:
-        """Records that a message was sent again under a new id."""
-        self._links.append((old_id, new_id))
-
     def trace(self, names: Iterable[str]) -> tuple[set[int], list[tuple[int, Event]]]:
         """Returns the addresses among these ids, with those of their copies and moves; and the last events of them all,
         oldest first, each with its queue's uid."""

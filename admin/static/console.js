@@ -140,6 +140,8 @@
       if (goal) { event.preventDefault(); goal.click(); }
       return;
     }
+    // Enter on a row's checkbox would press the form's first button, which may be Delete.
+    if (event.key === "Enter" && event.target.matches("form[data-select] input[type=checkbox]")) event.preventDefault();
     const acts = {
       "/": () => one("#find")?.focus(), g: () => { going = Date.now(); }, j: () => mark(at + 1), k: () => mark(Math.max(0, at - 1)),
       x: () => { const box = one("input[type=checkbox]", rows()[at] ?? document.createElement("i")); box?.click(); },

@@ -9,17 +9,17 @@ from aiohttp import web
 from cqs.cache.bodies import cost
 from cqs.cache.interface import State
 from cqs.model.dead_letter_reason import Failure, read_failure
+from cqs.model.letter_kind import Kind, classify
 from cqs.model.limits import MOVE_RATE_MAX
-from cqs.model.queue import Queue, name_of_arn
+from cqs.model.queue import Queue
 from cqs.service.by_id import Change
-from cqs.service.moves import tasks as move_tasks
 from cqs.service.peek import Peeked, browse
-from cqs.store.interface import MoveTask
 
 from ..context import RequestContext
 from ..forms.letter_filter import LetterFilter, read_letter_filter
-from ..queries.dead_letters import Group, Kind, arrived_ms, classify, explain, grouped
+from ..queries.dead_letters import Group, arrived_ms, explain, grouped
 from ..queries.home import read_home_status
+from ..queries.moves import find_running, refresh_tasks
 from ..queries.queue_list import QueueListOptions, find
 from ..render.paging import paged
 from ..snippets import ELLIPSIS, Snippets, labelled_snippets, queue_url
@@ -31,7 +31,6 @@ SCANNED_MAX = 2_000
 SHOWN_MAX = 100
 GROUPS_MAX = 30
 TURN_BYTES = 100_000
-TASKS_SHOWN = 5
 SOURCES_SHOWN = 50
 QUEUES_MAX = 200
 
@@ -56,6 +55,7 @@ async def show_all(context: RequestContext) -> web.StreamResponse:
     rows = await build_rows(context, queues[:QUEUES_MAX])
     registry = context.console.engine.registry
     sources = {row.queue.uid: registry.sources(row.queue, "", 4) for row in rows}
+    await refresh_tasks(context)
     running = {task.source: task for task in context.console.engine.moves.active()}
     return context.page(
         "dead_letter_queues.html", rows=rows, sources=sources, running=running, left_out=len(queues) - len(rows)
@@ -100,7 +100,7 @@ async def show(context: RequestContext) -> web.StreamResponse:
         asked=wanted.write(),
         chips=wanted.describe(),
         names=[one.name for one in engine.registry.page(queue.account, "", "", NAMES_MAX)],
-        tasks=await _tasks(context, queue),
+        running=await find_running(context, queue),
         rate_max=MOVE_RATE_MAX,
         snippets=_snippets(context, queue),
     )
@@ -156,13 +156,3 @@ def _groups(scanned: list[DeadLetter], wanted: LetterFilter) -> list[tuple[Group
     """Returns each group with the fields of the filter that selects just that group."""
     groups = grouped(one.kind for one in scanned)[:GROUPS_MAX]
     return [(one, wanted.select_kind(one.kind).write()) for one in groups]
-
-
-async def _tasks(context: RequestContext, queue: Queue) -> list[MoveTask]:
-    return await move_tasks.listed(context.console.engine, queue.arn, TASKS_SHOWN)
-
-
-def target_name(task: MoveTask) -> str:
-    """Returns the target of a move, in words."""
-    name = name_of_arn(task.target_arn) if task.target_arn else None
-    return name.name if name is not None else "where each came from"

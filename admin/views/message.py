@@ -6,6 +6,7 @@ from cqs.cache.interface import State
 from cqs.errors import ResourceNotFound
 from cqs.model import digests, ids
 from cqs.model.dead_letter_reason import read_failure, remove_failure
+from cqs.model.envelopes import read_envelope
 from cqs.model.jobs.job_body import read_task
 from cqs.model.jobs.job_id import read_job_id
 from cqs.model.message import Message
@@ -17,7 +18,6 @@ from ..context import RequestContext
 from ..exports import attachment
 from ..queries.home import read_home_status
 from ..render.bodies import KINDS, attribute_text, format_body
-from ..render.envelopes import read_envelope
 from ..snippets import Params, Snippets, labelled_snippets, queue_url, snippets
 
 ID_LENGTH_MAX = 200

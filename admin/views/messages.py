@@ -25,6 +25,7 @@ from cqs.service.peek import Peeked, peek
 from ..context import RequestContext
 from ..forms.filter import FIELDS, describe_unused, is_filtering, read_filter
 from ..queries.home import read_home_status
+from ..queries.moves import find_running
 from ..snippets import ELLIPSIS, Params, Snippets, labelled_snippets, queue_url
 
 ROWS_PER_STEP = 50
@@ -65,6 +66,7 @@ async def show(context: RequestContext) -> web.StreamResponse:
         "message_rows.html" if is_rows else "messages.html",
         queue=queue,
         where=None if is_rows else await read_home_status(context, queue),
+        running=None if is_rows else await find_running(context, queue),
         state=state,
         step=step,
         limit=SCAN_LIMIT,

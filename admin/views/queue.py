@@ -19,6 +19,7 @@ from ..context import RequestContext
 from ..queries.alarms import find_queue_alarms
 from ..queries.flow import describe_holds, describe_limits
 from ..queries.home import read_home_status
+from ..queries.moves import find_running
 from ..queries.shards import read_shards
 from ..queries.topics import list_feeding
 from ..render.charts import RANGE_NAMES, parse_range
@@ -57,6 +58,7 @@ async def show(context: RequestContext) -> web.StreamResponse:
         "queue.html",
         queue=queue,
         row=row,
+        running=await find_running(context, queue),
         tab="overview",
         alarms=find_queue_alarms(context, queue),
         blocked=engine.metrics.redeliveries.failing.get(queue.uid, []) if queue.settings.is_fifo else [],

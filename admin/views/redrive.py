@@ -12,6 +12,7 @@ from ..context import RequestContext
 from ..forms.letter_filter import read_letter_filter
 from ..forms.parse import BadInput
 from ..forms.queue import to_arn
+from ..queries.moves import find_running
 
 NEEDED = {
     "all": ("StartMessageMoveTask",),
@@ -41,6 +42,7 @@ async def confirm(context: RequestContext) -> web.StreamResponse:
         wanted=wanted,
         target=target,
         held=held,
+        running=await find_running(context, queue),
         matches=everything if which == "all" else await matches.count(engine, queue, wanted.matches, wanted),
         pauses=describe_pauses(context, queue, list_targets(context, queue, target, wanted.source)),
         rate_max=MOVE_RATE_MAX,

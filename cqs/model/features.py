@@ -117,7 +117,8 @@ MOVE_SCOPES = Feature(
     "move scopes", "Redrives of selected messages need", 1, False,
     ("MoveTask.scope", "MoveScope.filter", "MoveScope.end_id", "MoveScope.count", "Filter.text", "Filter.message_id",
      "Filter.any_id", "Filter.group", "Filter.tenant", "Filter.attribute", "Filter.attribute_value", "Filter.source",
-     "Filter.since_ms", "Filter.until_ms"),
+     "Filter.since_ms", "Filter.until_ms", "Filter.search", "Filter.json_path", "Filter.json_value", "Filter.shape",
+     "Filter.error", "MoveScope.count_max", "MoveScope.is_expiry_removed", "MoveTask.expiries_removed"),
 )  # fmt: skip
 
 FEATURES = tuple(one for one in list(globals().values()) if isinstance(one, Feature))

@@ -5,14 +5,20 @@ archived it. An address begins with that time, so a range of times is a range of
 read.
 """
 
+import re
+
 import msgspec
 
 from cqs.errors import InvalidParameterValue
 from cqs.model import ids
+from cqs.model.envelopes import read_envelope
 from cqs.model.jobs.job_id import read_job_id
+from cqs.model.letter_kind import Kind, classify
 from cqs.model.message import Message
 from cqs.model.pool import tenant_of
 from cqs.util.search import compose, contains
+
+_STEP = re.compile(r"\[([0-9]{1,6})\]|([^.\[\]]+)")
 
 
 class Filter(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -33,6 +39,15 @@ class Filter(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     since_ms: int | None = None
     until_ms: int | None = None
     """The first time of arrival that is not selected."""
+    search: str | None = None
+    """What the console's search box holds: a part of the body, an id, or `name=value` of an attribute or a JSON
+    path."""
+    json_path: str | None = None
+    """A path in a JSON body. It may match a topic's envelope or the message in it."""
+    json_value: str | None = None
+    shape: str | None = None
+    """This and `error` are parts of a dead letter's `Kind`."""
+    error: str | None = None
 
     @property
     def is_empty(self) -> bool:
@@ -62,10 +77,17 @@ class Filter(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         is_in_time = self.start <= address < self.end
         return is_in_time and self.group in (None, group or "") and self.tenant in (None, tenant_of(group))
 
-    def matches(self, message: Message) -> bool:
-        """Returns whether the message meets all conditions."""
-        if not self.admits(message.address, message.group):
-            return False
+    def matches(self, message: Message, kind: Kind | None = None) -> bool:
+        """Returns whether the message meets all conditions. `kind` saves classifying it again."""
+        return (
+            self.admits(message.address, message.group)
+            and self._has_fields(message)
+            and (self.search is None or _is_found(message, self.search))
+            and (self.json_path is None or self._has_json(message.body) or self._has_published_json(message.body))
+            and ((self.shape is None and self.error is None) or self._is_kind(kind or classify(message)))
+        )
+
+    def _has_fields(self, message: Message) -> bool:
         if self.source not in (None, (message.source_arn or "").rpartition(":")[2]):
             return False
         if self.message_id is not None and self.message_id not in list_ids(message):
@@ -82,6 +104,19 @@ class Filter(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         wanted = self.attribute_value
         return wanted is None or compose(value.decode(errors="surrogateescape")) == compose(wanted)
 
+    def _has_json(self, body: str) -> bool:
+        found = at_path(body, self.json_path or "")
+        return found is not None and (
+            self.json_value is None or compose(_as_text(found[0])) == compose(self.json_value)
+        )
+
+    def _has_published_json(self, body: str) -> bool:
+        envelope = read_envelope(body)
+        return envelope is not None and self._has_json(envelope.message)
+
+    def _is_kind(self, kind: Kind) -> bool:
+        return self.shape in (None, kind.shape) and self.error in (None, kind.error)
+
 
 EVERYTHING = Filter()
 
@@ -89,3 +124,35 @@ EVERYTHING = Filter()
 def list_ids(message: Message) -> set[str]:
     """Returns the ids that name a message: its own, its address, and that of its job."""
     return {message.message_id, ids.text_of(message.address), read_job_id(message)}
+
+
+def at_path(body: str, path: str) -> tuple[object] | None:
+    """Returns the value at a path such as `a.b[0].c` in a JSON body, in a tuple of one. Returns None if there is none,
+    or if the body is not JSON."""
+    try:
+        value: object = msgspec.json.decode(body)
+    except ValueError, RecursionError:
+        return None
+    for index, name in _STEP.findall(path.removeprefix("$").removeprefix(".")):
+        if isinstance(value, dict) and name in value:
+            value = value[name]
+        elif isinstance(value, list) and index and int(index) < len(value):
+            value = value[int(index)]
+        else:
+            return None
+    return (value,)
+
+
+def _as_text(value: object) -> str:
+    return value if isinstance(value, str) else msgspec.json.encode(value).decode()
+
+
+def _is_found(message: Message, search: str) -> bool:
+    """Tries every meaning of the search, since `a=b` may be text, an attribute or a JSON path."""
+    if contains(message.body, search):
+        return True
+    name, has_value, value = (part.strip() for part in search.partition("="))
+    if not (name and has_value):
+        return name.lower() == message.message_id
+    meanings = Filter(attribute=name, attribute_value=value), Filter(json_path=name, json_value=value)
+    return any(one.matches(message) for one in meanings)

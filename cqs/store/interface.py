@@ -227,6 +227,10 @@ class MoveScope(msgspec.Struct, frozen=True):
     end_id: str
     count: int | None
     """How many matched when the task began; None if there were too many messages to count."""
+    count_max: int | None = None
+    """The most messages to move: as many as the user was shown."""
+    is_expiry_removed: bool = False
+    """Whether a job that goes to a pool loses an expiry that has passed, so that it runs."""
 
 
 class MoveTask(msgspec.Struct, frozen=True, kw_only=True):
@@ -248,6 +252,7 @@ class MoveTask(msgspec.Struct, frozen=True, kw_only=True):
     to_move: int = 0
     """0 if the task has a scope, so a version that does not know scopes ends the task without moving anything."""
     scope: MoveScope | None = None
+    expiries_removed: int = 0
     failure: str = ""
     started_ms: int
 

@@ -15,3 +15,13 @@ def test_the_first_format_of_a_scope_is_read():
         since_ms=1, until_ms=2,
     )  # fmt: skip
     assert task.scope == MoveScope(wanted, "6887e835-a400-8000-8000-417ff82c5523", 27)
+
+
+def test_the_scope_of_a_redrive_in_the_console_is_read():
+    task = Definitions(MoveTask).one((Path(__file__).parent / "move_scopes/console.json").read_text())
+
+    wanted = Filter(
+        any_id=frozenset("m"), search="a=b", json_path="a.b", json_value="7", shape="task mail", error="Timeout"
+    )
+    assert task.scope == MoveScope(wanted, "6887e835-a400-8000-8000-417ff82c5523", 27, 27, is_expiry_removed=True)
+    assert task.expiries_removed == 2

@@ -1,10 +1,10 @@
 """Redrives dead letters through the console."""
 
-from cqs.admin.state.jobs import Job
+from cqs.store.interface import MoveTask
 from tests.console.desk import Desk, Seen
 from tests.console.message_helpers import there
 from tests.support.engine import ACCOUNT
-from tests.support.waiting import yield_until
+from tests.unit.service.moves.dead_letters import carry_out
 
 DEAD = f"/q/{ACCOUNT}/dead"
 
@@ -14,10 +14,11 @@ async def bodies(desk: Desk, name: str) -> list[str]:
     return sorted(one.message.body for one in await there(desk, queue))
 
 
-async def job_ended(desk: Desk) -> Job:
-    job = desk.console.jobs.in_account(ACCOUNT)[0]
-    await yield_until(lambda: not job.is_running)
-    return job
+async def move_ended(desk: Desk) -> MoveTask:
+    """Runs the one move task that has been started, and returns it."""
+    (task,) = desk.bench.engine.moves.active()
+    await carry_out(desk.bench)
+    return desk.bench.engine.moves.get(task.handle)
 
 
 async def post_redrive(desk: Desk, which: str, **fields: str | list[str]) -> Seen:

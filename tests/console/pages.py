@@ -19,7 +19,6 @@ def concrete(path: str, message_id: str) -> str:
         "{topic}": "events",
         "{message}": message_id,
         "{user}": "alice",
-        "{job}": "1",
         "{number}": "1",
         "{name:.+}": "audit.html",
     }

@@ -1,6 +1,7 @@
 """The jobs of a pool in the console: why they died, retries, and sends and edits with a key."""
 
 import csv
+import hashlib
 import io
 import json
 import re
@@ -8,9 +9,8 @@ from html import unescape
 
 import pytest
 
-from cqs.admin.actions import redrive
-from cqs.service.by_id import resend
-from tests.console.dead_letter_helpers import DEAD, bodies, job_ended, post_redrive
+from cqs.service.moves.runner import step
+from tests.console.dead_letter_helpers import DEAD, bodies, move_ended, post_redrive
 from tests.console.forms import read_form
 from tests.console.hostile import let_through
 from tests.console.pages import JOBS
@@ -51,7 +51,7 @@ async def test_failure_is_shown_as_text(desk, jobs):
         text = (await desk.get(f"{DEAD}/{name}.csv")).text
         (row,) = csv.DictReader(io.StringIO(text))
         assert (row["task"], row["reason"], row["attempt"]) == (f"'=task{markup}", f"'@reason{markup}", "3")
-        assert row["traceback"].startswith("'-first\n'=last")
+        assert row["traceback"].startswith("'-first\n=last")
         assert "\x9b" not in text
 
 
@@ -63,28 +63,27 @@ async def test_group_is_retried_without_other_tasks_or_errors(desk, jobs):
     page = await desk.get(f"{DEAD}/dead-letters")
     asked = await desk.get(unescape(re.findall(r'href="/ADMIN([^"]*)">Retry group', page.text)[0]))
 
-    await desk.post(f"{DEAD}/redrive", read_form(asked, 'id="redrive"'))
+    started = await desk.post(f"{DEAD}/redrive", read_form(asked, 'id="redrive"'))
 
-    job = await job_ended(desk)
+    await move_ended(desk)
     assert page.words.count("Retry group") == 3
     assert await bodies(desk, "jobs") == ['{"task":"mail"}'] * 2
-    assert "2 jobs had expired" in (await desk.get(f"/moves/job/{job.number}")).words
+    received = (await jobs.receive())[0]
+    assert received["MD5OfBody"] == hashlib.md5(b'{"task":"mail"}').hexdigest()
+    assert "2 jobs had expired" in (await desk.get(started.path.removeprefix("/ADMIN"))).words
 
 
-async def test_jobs_that_fail_again_are_retried_once(desk, jobs, monkeypatch):
-    async def resend_and_fail(*args, **options):
-        resent = await resend(*args, **options)
-        await jobs.change((await jobs.receive())[0], "dead-letter", Reason="Timeout")
-        return resent
-
+async def test_jobs_that_fail_again_are_retried_once(desk, jobs):
     for _ in range(6):
         await fail(jobs, "mail", "Timeout")
-    monkeypatch.setattr(redrive, "resend", resend_and_fail)
-    monkeypatch.setattr(redrive, "AT_A_TIME", 1)
+    await post_redrive(desk, "matching", shape="task mail", rate="1")
+    (task,) = desk.bench.engine.moves.active()
 
-    await post_redrive(desk, "matching", shape="task mail")
+    for _ in range(6):
+        await step(desk.bench.engine, task.handle)
+        await jobs.change((await jobs.receive())[0], "dead-letter", Reason="Timeout")
 
-    assert (await job_ended(desk)).done == 6
+    assert (await move_ended(desk)).moved == 6
 
 
 async def test_edit_is_stored_and_a_duplicate_is_reported(desk, jobs):
@@ -115,7 +114,7 @@ async def test_tag_that_does_not_fit_is_pointed_out(desk, jobs):
 async def test_job_is_found_by_its_id_after_a_retry_and_an_edit(desk, jobs):
     job_id = await fail(jobs, "mail", "Timeout")
     await post_redrive(desk, "matching", shape="task mail")
-    await job_ended(desk)
+    await move_ended(desk)
 
     await desk.post(f"{JOBS}/messages/{job_id}/edit", body='{"task":"edited"}', is_original_deleted="on")
 

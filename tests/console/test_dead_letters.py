@@ -1,26 +1,17 @@
-"""The dead-letter page: why messages are there, which are similar, and how they are redriven, in FIFO order too. A job
-stops when its user loses the permission."""
-
-import asyncio
-from collections.abc import Sequence
-from typing import Any
+"""The dead-letter page: why messages are there, which are similar, and how they are redriven, in FIFO order too."""
 
 import pytest
 
-from cqs.admin.actions import redrive
-from cqs.admin.queries.dead_letters import Kind, classify, describe_shape, explain
-from cqs.admin.state.jobs import Job, JobStatus
+from cqs.admin.queries.dead_letters import explain
 from cqs.admin.views import dead_letters
-from cqs.errors import StoreUnavailable
-from cqs.model.identity import Role
+from cqs.model.letter_kind import Kind, classify, describe_shape
 from cqs.model.message import Attribute, Message
 from cqs.model.queue import Queue, Redrive
-from cqs.service.by_id import resend
 from cqs.service.message_rules import MessageInput
 from cqs.service.moves import runner as move_runner
 from cqs.service.send import send_batch
-from cqs.store.interface import Claim, Wanted
-from tests.console.dead_letter_helpers import DEAD, bodies, job_ended, post_redrive
+from cqs.store.interface import MoveStatus
+from tests.console.dead_letter_helpers import DEAD, bodies, move_ended, post_redrive
 from tests.console.desk import Desk
 from tests.console.message_helpers import there
 from tests.support.engine import ACCOUNT
@@ -75,15 +66,15 @@ async def test_letters_that_are_alike_are_counted_together_and_shown_alone(desk:
 
 
 async def test_chosen_letters_go_back_to_where_each_came_from(desk: Desk, dead: Queue) -> None:
-    letters = {one.message.body: one.message.message_id for one in await there(desk, dead)}
+    letters = {one.message.body: one.address for one in await there(desk, dead)}
 
     page = await post_redrive(
         desk, "chosen", chosen=[letters["not json"], letters['{"to": "ada", "error": "bounced"}']]
     )
 
-    job = await job_ended(desk)
-    assert "The job has started." in page.words
-    assert (job.status, job.done, job.failed) == (JobStatus.DONE, 2, 0)
+    task = await move_ended(desk)
+    assert "The move has started." in page.words
+    assert (task.status, task.moved, task.total) == (MoveStatus.COMPLETED, 2, 2)
     assert await bodies(desk, "orders") == ["not json"]
     assert await bodies(desk, "mails") == ['{"to": "ada", "error": "bounced"}']
     assert len(await bodies(desk, "dead")) == 2
@@ -94,24 +85,10 @@ async def test_all_that_match_go_to_a_chosen_queue(desk: Desk, dead: Queue) -> N
 
     await post_redrive(desk, "matching", text="ORDER", target="elsewhere", **{"from": "orders"})
 
-    job = await job_ended(desk)
-    assert (job.done, job.failed) == (2, 0)
+    task = await move_ended(desk)
+    assert task.moved == 2
     assert await bodies(desk, "elsewhere") == ['{"order": 1}', '{"order": 2}']
     assert await bodies(desk, "dead") == ["not json", '{"to": "ada", "error": "bounced"}']
-
-
-async def test_letters_that_can_not_go_stay_and_are_told(desk: Desk, dead: Queue) -> None:
-    letters = [one.message.message_id for one in await there(desk, dead)]
-    desk.bench.store.fail("append", StoreUnavailable("disk full"))
-
-    await post_redrive(desk, "chosen", chosen=letters)
-
-    job = await job_ended(desk)
-    assert job.done == 1
-    assert job.failed == 3  # those of `orders`, which share an append
-    page = await desk.get(f"/moves/job/{job.number}")
-    assert "disk full" in page.words
-    assert len(await bodies(desk, "dead")) == 3
 
 
 async def test_everything_goes_back_by_a_move_task_with_its_own_page(desk: Desk, dead: Queue) -> None:
@@ -139,7 +116,7 @@ async def test_a_move_is_stopped(desk: Desk, dead: Queue) -> None:
 @pytest.mark.parametrize(
     ("fields", "told"),
     [
-        ({"which": "chosen"}, "Choose 1 to 1,000 messages."),
+        ({"which": "chosen"}, "Choose 1 to 100 messages."),
         ({"which": "all", "rate": "501"}, "Messages per second: a whole number from 0 to 500"),
         ({"which": "all", "target": "nowhere"}, "Redrive to: there is no such queue."),
         ({"which": "all", "target": "dead"}, "Redrive to: that is the queue itself."),
@@ -228,70 +205,11 @@ async def orders(desk: Desk) -> Queue:
     return queue
 
 
-async def redriven(desk: Desk) -> Job:
-    await desk.post(f"/q/{ACCOUNT}/dead.fifo/redrive", {"which": "matching"})
-    job = desk.console.jobs.in_account(ACCOUNT)[0]
-    await yield_until(lambda: not job.is_running)
-    return job
+async def test_they_go_in_the_order_of_their_groups(desk: Desk, orders: Queue) -> None:
+    await desk.post(f"{DEAD}.fifo/redrive", which="matching")
 
-
-async def test_they_go_in_the_order_of_their_groups_though_the_store_takes_different_times(
-    desk: Desk, orders: Queue
-) -> None:
-    claim, turns = desk.bench.store.claim, iter((9, 0, 9, 0))
-
-    async def uneven(queue: Queue, wanted: Sequence[Wanted], window_ms: int) -> list[Claim]:
-        for _ in range(next(turns)):
-            await asyncio.sleep(0)
-        return await claim(queue, wanted, window_ms)
-
-    desk.bench.store.claim = uneven  # type: ignore[method-assign]
-    job = await redriven(desk)
-
-    assert (job.done, job.failed) == (4, 0)
+    assert (await move_ended(desk)).moved == 4
     assert sorted(await desk.bench.bodies(orders), key=lambda body: body[0]) == ["a1", "a2", "b1", "b2"]
-
-
-async def test_what_is_behind_one_that_can_not_go_stays(desk: Desk, orders: Queue) -> None:
-    desk.bench.store.fail("append", StoreUnavailable("full"))
-
-    job = await redriven(desk)
-
-    assert (job.done, job.failed, job.problem) == (2, 2, "full")
-    assert await desk.bench.bodies(orders) == ["b1", "b2"]
-    (dead,) = [queue for queue in desk.bench.engine.registry if queue.name == "dead.fifo"]
-    assert await desk.bench.bodies(dead) == ["a1", "a2"]
-
-
-@pytest.mark.parametrize("role", [None, Role.READ_ONLY])
-async def test_a_job_stops_when_its_user_is_disabled_or_may_only_read(
-    desk: Desk, monkeypatch: pytest.MonkeyPatch, role: Role | None
-) -> None:
-    dead = await desk.bench.create("dead")
-    orders = await desk.bench.create("orders", redrive=Redrive(dead.arn, 1))
-    await desk.bench.send(orders, "one", "two", "three")
-    for _ in range(2):
-        await desk.bench.receive(orders, visibility_ms=0)
-    await desk.add_user("root", Role.ADMINISTRATOR)
-    await desk.add_user("bob", Role.OPERATOR)
-    await desk.log_in("bob")
-
-    async def resend_the_last(*args: Any, **more: Any) -> Any:
-        done = await resend(*args, **more)
-        if role is None:
-            await desk.accounts.set_user_enabled("bob", False)
-        else:
-            await desk.accounts.set_role("bob", role)
-        return done
-
-    monkeypatch.setattr(redrive, "resend", resend_the_last)
-    monkeypatch.setattr(redrive, "AT_A_TIME", 1)
-    await desk.post(f"/q/{ACCOUNT}/dead/redrive", which="matching")
-    job = desk.console.jobs.in_account(ACCOUNT)[0]
-    await yield_until(lambda: not job.is_running)
-
-    assert (job.status, job.done) == (JobStatus.FAILED, 1)
-    assert len(await there(desk, dead)) == 2
 
 
 async def test_redrive_does_not_search_again_for_a_letter_that_it_has_found(desk, dead, monkeypatch):
@@ -299,7 +217,7 @@ async def test_redrive_does_not_search_again_for_a_letter_that_it_has_found(desk
 
     await post_redrive(desk, "matching", text="bounced")
 
-    assert (await job_ended(desk)).done == 1
+    assert (await move_ended(desk)).moved == 1
 
 
 async def test_a_dead_letter_queue_is_red_only_while_it_has_messages(desk: Desk) -> None:

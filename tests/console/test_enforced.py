@@ -8,11 +8,14 @@ import pytest
 
 from cqs.admin.console import About
 from cqs.cache.interface import State
+from cqs.model import ids
 from cqs.model.identity import Role
 from cqs.model.queue import Redrive
 from cqs.service.peek import peek
+from tests.console.dead_letter_helpers import move_ended, post_redrive
 from tests.console.desk import Desk, make_desk
 from tests.support.engine import ACCOUNT
+from tests.unit.service.moves.dead_letters import bury, source_of
 
 pytestmark = pytest.mark.slow
 
@@ -171,8 +174,25 @@ async def test_moving_letters_asks_for_what_is_done_to_them(
     await enforced.log_in("operator")
     await enforced.get("/queues")
 
-    seen = await enforced.post(f"/q/{ACCOUNT}/dead/redrive", {"which": which, "target": "source", "chosen": "one"})
+    seen = await enforced.post(
+        f"/q/{ACCOUNT}/dead/redrive",
+        {"which": which, "target": "source", "chosen": ids.text_of(enforced.bench.engine.addresses.next(1))},
+    )
 
     assert ("explicit deny" in seen.words) is is_refused
-    begun = [*enforced.console.jobs.in_account(ACCOUNT), *enforced.bench.engine.moves.newest()]
+    begun = enforced.bench.engine.moves.newest()
     assert len(begun) == (0 if is_refused else 1)
+
+
+async def test_a_selection_returns_nothing_to_a_queue_that_denies_the_user(enforced: Desk) -> None:
+    bench = enforced.bench
+    dead = await bench.create("dead")
+    await bury(bench, await source_of(bench, "plain", dead), "allowed")
+    policy = POLICY.replace("sqs:*", "sqs:SendMessage")
+    await bury(bench, await bench.create("source", redrive=Redrive(dead.arn, 1), policy=policy), "denied")
+    await enforced.log_in("operator")
+
+    await post_redrive(enforced, "matching")
+
+    assert "to which this task may not send" in (await move_ended(enforced)).failure
+    assert await bench.bodies(dead) == ["denied"]

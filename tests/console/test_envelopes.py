@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from cqs.admin.render.envelopes import unwrap
+from cqs.model.envelopes import unwrap
 from cqs.model.queue import Redrive
 from tests.console.hostile import let_through
 from tests.console.message_helpers import ORDERS, ids

@@ -88,7 +88,7 @@ async def test_pages_that_must_be_there_are(world: Desk) -> None:
     message_id = found.text.partition('id="m-')[2][:36]
     for path in PATHS:
         page = await world.get(concrete(path, message_id) + "?kind=rates")
-        if page.status != 200 and path not in ("/moves/task", "/moves/job/{job}"):
+        if page.status != 200 and path != "/moves/task":
             missing.append(f"{path}: {page.status} {page.words[-200:]}")
 
     assert not missing, "\n".join(missing)

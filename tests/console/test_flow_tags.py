@@ -39,3 +39,22 @@ async def test_a_full_queue_refuses_lines_and_has_an_alarm_for_ten_minutes(desk)
     assert alarm in (await desk.get("/")).words and alarm in (await desk.get(ORDERS)).words
     desk.bench.clock.advance_ms(600_000)
     assert alarm not in (await desk.get("/")).words
+
+
+async def test_a_message_that_backs_off_is_not_called_visible(desk):
+    queue = await desk.bench.create("orders", {"cqs:backoff": "30s"})
+    await desk.bench.send(queue, "one")
+    await desk.bench.receive(queue)
+    address = (await desk.bench.stored(queue))[0].message_id
+    path = f"{ORDERS}/messages/{address}"
+    assert "End the timeout now" in (await desk.get(path)).words
+
+    first, again = [(await desk.post(f"{ORDERS}/messages/chosen", do="reveal", chosen=address)).words for _ in range(2)]
+    hidden = (await desk.post(f"{ORDERS}/messages/chosen", {"do": "hide", "for": "1 h"}, chosen=address)).words
+
+    assert "1 message left flight, and will be visible after the queue's back-off." in first
+    assert all("1 message was not changed, since a back-off has begun." in words for words in (again, hidden))
+    assert "made visible" not in first + again
+    assert "when its back-off ends" in (await desk.get(path)).words
+    assert "1 message sent now." in (await desk.post(f"{ORDERS}/messages/chosen", do="hasten", chosen=address)).words
+    assert await desk.bench.bodies(queue) == ["one"]

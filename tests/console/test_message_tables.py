@@ -2,7 +2,6 @@
 
 import csv
 import io
-import re
 import threading
 from collections.abc import Iterable, Sequence
 
@@ -60,18 +59,16 @@ async def test_a_body_is_no_formula(desk: Desk) -> None:
 
 
 @pytest.mark.parametrize("formula", ["=1+1", "+1+1", "-1+1", "@SUM(1)", "=cmd|'/c calc'!A0", "\uff1d1+1"])
-@pytest.mark.parametrize("before", ["", " ", "\t", "\r", "\n", "\0", '"', '""', "a;", 'a";"', "a\t", 'a\n"', "a;; \t"])
-def test_no_part_of_a_body_is_a_formula_whatever_separates_cells(before: str, formula: str) -> None:
-    file = exports.as_csv(("id", "body", "why"), [("1", f"{before}{formula}", formula)]).decode("utf-8-sig")
+@pytest.mark.parametrize("before", ["", " ", "\t", "\r", "\n", "\0", '"', '""'])
+def test_the_beginning_of_a_cell_is_no_formula(before: str, formula: str) -> None:
+    file = exports.as_csv(("body",), [(before + formula,)]).decode("utf-8-sig")
 
-    by_commas = [cell for row in csv.reader(io.StringIO(file, newline="")) for cell in row]
-    by_others = re.split(r"[;\t\r\n]", file)
-    for cell in by_commas + by_others:
-        assert not cell.lstrip(' \t\r\n\0"').startswith(("=", "+", "-", "@", "\uff1d"))
-        assert not cell.startswith(("\t", "\r", "\n", "\0"))
+    assert list(csv.reader(io.StringIO(file, newline="")))[1] == [f"'{before}{formula}"]
 
 
-@pytest.mark.parametrize("body", ["-5", "-0.25", '{"a": [1, -2], "b": "x = y"}', "a - b; c", "'=1", "x;;y\n\n"])
+@pytest.mark.parametrize(
+    "body", ["-5", "-0.25", '{"a": [1, -2], "b": "x = y"}', "a - b; c", "'=1", "x;;y\n\n", "items:\n- a\n-b", "a;-1"]
+)
 def test_a_harmless_body_is_exported_as_it_is(body: str) -> None:
     file = exports.as_csv(("body",), [(body,)]).decode("utf-8-sig")
 
@@ -104,6 +101,7 @@ async def test_dead_letters_are_taken_away_with_why_they_are_there(desk: Desk) -
         ("orders", "Declined", '{"error": "Declined"}')
     ]
     assert rows[0]["why"] == "Declined"
+    assert "run cqs export dead" in (await desk.get(f"/q/{ACCOUNT}/dead/dead-letters")).words
 
 
 async def test_dead_letters_and_changes_that_are_cut_short_say_so(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,19 +1,17 @@
 """An action on many messages touches those that it has shown, no faster than asked, and none after Stop."""
 
-import asyncio
 import json
 import re
 from html import unescape
 
 import pytest
 
-from cqs.admin.actions import redrive
-from cqs.admin.state.jobs import JobStatus
 from cqs.service import tags
-from cqs.service.by_id import resend
 from cqs.service.message_rules import MessageInput
+from cqs.service.moves.runner import step
 from cqs.service.send import send_batch
-from tests.console.dead_letter_helpers import DEAD, bodies, job_ended, post_redrive
+from cqs.store.interface import MoveStatus
+from tests.console.dead_letter_helpers import DEAD, bodies, move_ended, post_redrive
 from tests.console.forms import read_form
 from tests.console.message_helpers import ORDERS, ids
 from tests.console.topic_helpers import make_topic
@@ -53,8 +51,8 @@ async def test_a_group_is_listed_exported_counted_and_moved_alone(desk, dead, pl
     await desk.bench.send(dead, SILENT)
     await desk.post(f"{DEAD}/redrive", read_form(asked, 'id="redrive"'))
 
-    job = await job_ended(desk)
-    assert (job.done, job.total, len(await bodies(desk, "elsewhere"))) == (count, count, count)
+    task = await move_ended(desk)
+    assert (task.moved, task.total, len(await bodies(desk, "elsewhere"))) == (count, count, count)
 
 
 async def test_an_empty_field_still_matches_any(desk, dead):
@@ -62,7 +60,7 @@ async def test_an_empty_field_still_matches_any(desk, dead):
 
     await post_redrive(desk, "matching", error="", **{"from": "orders"})
 
-    assert (await job_ended(desk)).done == 11
+    assert (await move_ended(desk)).moved == 11
 
 
 async def test_a_filter_that_can_not_be_read_moves_nothing(desk, dead):
@@ -88,7 +86,7 @@ async def test_counting_is_bounded_and_says_so(desk, dead, monkeypatch, limit):
     assert "after 1 of 12 ready messages" in asked.words
     await desk.post(f"{DEAD}/redrive", read_form(asked, 'id="redrive"'))
 
-    assert (await job_ended(desk)).done == 11
+    assert (await move_ended(desk)).moved == 11
 
 
 async def test_redrive_of_all_is_counted_first_with_what_stays(desk, dead):
@@ -108,37 +106,18 @@ async def test_a_pause_is_told(desk, dead, name):
 
     assert f"{name} is paused" in (await desk.get(f"{DEAD}/redrive")).words
     assert f"{name} is paused" in (await post_redrive(desk, "matching", error="timeout")).words
-    assert (await job_ended(desk)).done == 9
+    assert (await move_ended(desk)).moved == 9
 
 
-@pytest.mark.parametrize("rate", [1, 3, 9])
-async def test_no_second_has_more_than_the_rate(desk, dead, monkeypatch, rate):
-    sent_ms = []
+async def test_a_redrive_of_matches_keeps_its_rate_and_begins_nothing_after_stop(desk, dead):
+    await post_redrive(desk, "matching", rate="1", **{"from": "orders"})
+    (task,) = desk.bench.engine.moves.active()
 
-    async def record(*args, **options):
-        sent_ms.append(desk.bench.clock.now_ms())
-        return await resend(*args, **options)
+    assert await step(desk.bench.engine, task.handle) > 900
+    await desk.post("/moves/task/stop", handle=task.handle)
 
-    monkeypatch.setattr(redrive, "resend", record)
-    await post_redrive(desk, "matching", rate=str(rate), **{"from": "orders"})
-
-    assert (await job_ended(desk)).done == 11
-    assert all(1_000 <= later - first < 1_010 for first, later in zip(sent_ms, sent_ms[rate:], strict=False))
-
-
-@pytest.mark.parametrize(("rate", "moved"), [("1", 1), ("", redrive.AT_A_TIME)])
-async def test_nothing_is_begun_after_stop(desk, dead, monkeypatch, rate, moved):
-    async def stop(*args, **options):
-        await asyncio.sleep(0)
-        desk.console.jobs.stop(desk.console.jobs.in_account(ACCOUNT)[0])
-        return await resend(*args, **options)
-
-    monkeypatch.setattr(redrive, "resend", stop)
-    await post_redrive(desk, "matching", rate=rate, **{"from": "orders"})
-
-    job = await job_ended(desk)
-    assert (job.status, job.done, job.failed) == (JobStatus.STOPPED, moved, 0)
-    assert len(await bodies(desk, "orders")) == moved
+    assert (await move_ended(desk)).status is MoveStatus.CANCELLED
+    assert len(await bodies(desk, "orders")) == 1
 
 
 @pytest.mark.parametrize("is_pool", [False, True])

@@ -9,12 +9,13 @@ import pytest
 
 from cqs.admin import snippets
 from cqs.admin.exports import attachment
-from cqs.admin.forms.filter import at_path
 from cqs.admin.forms.queue import read_duration
 from cqs.admin.render import formats
 from cqs.admin.render.bodies import SHOWN_MAX, format_body, hex_dump, pretty_json, preview
 from cqs.admin.render.paging import paged
 from cqs.admin.render.sparkline import sparkline
+from cqs.model.message_filter import at_path
+from cqs.util import visible
 from tests.console.desk import Desk
 from tests.console.hostile import TEXTS, let_through
 from tests.support.engine import ACCOUNT
@@ -102,11 +103,18 @@ def test_a_preview_is_one_short_line(text: str) -> None:
 
 
 @pytest.mark.parametrize(
-    "body", ["[" * 100_000, "{" * 100_000, '{"a":' * 100_000, "[1e999]", '{"a":"\\ud800"}', "[NaN]"]
+    "body", ["[" * 100_000, "{" * 100_000, '{"a":' * 100_000, "[1] 2", "[1,]", '{"a":"\\ud800"}', "[NaN]"]
 )
 def test_json_that_is_none_is_shown_as_text(body: str) -> None:
     assert pretty_json(body, 1_000) is None
     assert format_body(body, "json").kind == "text"
+
+
+@pytest.mark.parametrize("value", ["19.90", "12345678901234567.89", "1E999", "-0", r'"\u00fc\/ [,\"\\"', "{}", "[]"])
+def test_json_is_indented_and_otherwise_unchanged(value: str) -> None:
+    shown = format_body(f' {{"a" :{value},\t"a":[ {value} ]}}\n', "").text
+
+    assert shown == f'{{\n  "a": {value},\n  "a": [\n    {value}\n  ]\n}}'
 
 
 @pytest.mark.parametrize(
@@ -133,7 +141,7 @@ def test_a_glimpse_is_the_beginning_and_looks_no_further(text: str, monkeypatch:
         looked_at.append(one)
         return category(one)
 
-    replace_in(monkeypatch, formats, "unicodedata.category", counted)
+    replace_in(monkeypatch, visible, "unicodedata.category", counted)
 
     assert formats.excerpt(text * 50, 20) == wanted
     assert len(looked_at) <= 21

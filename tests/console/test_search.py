@@ -19,14 +19,13 @@ from cqs.telemetry.event_listener import CompositeListener
 from cqs.telemetry.journal.files import build_name
 from cqs.telemetry.journal.lines import encode_line
 from cqs.util.moment import write_moment
-from tests.console.dead_letter_helpers import job_ended
+from tests.console.dead_letter_helpers import move_ended
 from tests.console.desk import make_desk
 from tests.console.forms import read_form
 from tests.console.message_helpers import ids as listed_ids
 from tests.console.topic_helpers import OTHER, RAW, make_topic, write_policy
 from tests.support.archives import MINUTE_MS, archive_all, list_bodies, make_archived, put_away
 from tests.support.engine import ACCOUNT, make_bench
-from tests.unit.service.moves.dead_letters import carry_out
 
 pytestmark = pytest.mark.slow
 ARCHIVE = f"/q/{ACCOUNT}/archive"
@@ -70,7 +69,7 @@ async def test_the_first_id_leads_through_a_redrive_and_then_to_the_time_line(de
     billing, _ = await make_archived(desk.bench)
     (sent,) = await put_away(desk.bench, billing, "order 7")
     await desk.post(f"{ARCHIVE}/redrive", which=which, text="order")
-    await (carry_out(desk.bench) if which == "all" else job_ended(desk))
+    await move_ended(desk)
 
     assert list_places(await desk.get(f"/search?id={sent}")) == ["Ready in billing"]
 
@@ -163,7 +162,7 @@ async def test_a_range_of_an_archive_is_listed_counted_and_replayed(desk):
     assert "3 messages will be moved" in asked.words
     await desk.post(f"{ARCHIVE}.fifo/redrive", read_form(asked, 'id="redrive"'))
 
-    await job_ended(desk)
+    await move_ended(desk)
     assert await list_bodies(desk.bench, billing) == ["a1", "b1", "a2"]
 
 
@@ -175,4 +174,4 @@ async def test_times_that_select_nothing_sensible_move_nothing(desk, fields, tol
     await put_away(desk.bench, billing, "a")
 
     assert told in (await desk.post(f"{ARCHIVE}/redrive", fields, which="matching")).words
-    assert desk.console.jobs.in_account(ACCOUNT) == []
+    assert desk.bench.engine.moves.newest() == []

@@ -6,6 +6,9 @@ A task moves only as many messages as were ready when it began, so messages that
 round in circles. Delayed and in-flight messages stay. A task resumed after a restart takes what is still there, so it
 moves nothing twice. If the node that ran a task has died, the task waits for the messages which that node had taken.
 
+A message without a target stays (`cqs.service.moves.targets`), and the task fails after moving the others. Every take
+would return that message again, so the task finds the others as a task with a scope does.
+
     take (a lease) ──► new addresses and ids ──► move (`cqs.coherence.paths.transfer`) ──► progress
 
 before the store has moved them    failure: released, ready again; crash: ready when the lease expires, for which
@@ -26,26 +29,26 @@ from cqs.cache.interface import Received, TakeRequest
 from cqs.errors import CqsError, QueueFull
 from cqs.model import ids, limits
 from cqs.model.dead_letter_reason import remove_failure
+from cqs.model.jobs.job_body import remove_past_expiry
 from cqs.model.jobs.job_id import keep_job_id
 from cqs.model.message import Message
+from cqs.model.message_filter import EVERYTHING
 from cqs.model.queue import Queue
 from cqs.model.sharding.shard import shard_of
-from cqs.service import matches, revisibility
+from cqs.service import revisibility
 from cqs.service.engine import Engine
 from cqs.service.length import limit
 from cqs.service.moves import tasks as move_tasks
 from cqs.service.moves.pace import size_batch, time_batch_ms
 from cqs.service.moves.selected import Selected
 from cqs.service.moves.table import ACTIVE, source_of
+from cqs.service.moves.targets import NO_QUEUE, Targets
 from cqs.service.pools import rules as pool_rules
 from cqs.store.interface import Move, MoveScope, MoveStatus, MoveTask
 from cqs.util.aio import cancel_all
 from cqs.util.failures import report_failure, report_progress
 from cqs.util.loops import DONE, Loop, Sleep, retry_forever
 from cqs.util.retry import Backoff
-
-NO_QUEUE = "AWS.SimpleQueueService.NonExistentQueue"
-NO_SOURCE = "CouldNotDetermineMessageSource"
 
 BATCH_MAX = 100
 LEASE_MS = 60_000
@@ -144,7 +147,7 @@ async def _begin(engine: Engine, handle: str) -> int:
 async def step(engine: Engine, handle: str, held_until_ms: int = 0, selected: Selected | None = None) -> int | None:
     """Moves one batch. Returns how long to wait before the next step (ms), or None if the task has ended. With nothing
     ready it ends, but not before `held_until_ms`. Raises CqsError if the store or cache failed; the next step may
-    succeed. `selected` carries the position of a task with a scope from step to step."""
+    succeed. `selected` carries the position of a search for matches from step to step."""
     task = engine.moves.get(handle)
     if task is None or task.status not in ACTIVE:
         return None
@@ -152,10 +155,11 @@ async def step(engine: Engine, handle: str, held_until_ms: int = 0, selected: Se
     source = source_of(task, engine.registry)
     status, failure = _status(engine, task, source, engine.clock.now_ms())
     if status is MoveStatus.RUNNING and source is not None:
-        if task.scope is None:
-            status, failure = await _move_some(engine, source, task, held_until_ms)
+        selected = selected or Selected()
+        if scope := task.scope or selected.rest:
+            status, failure = await _move_selected(engine, source, task, scope, selected)
         else:
-            status, failure = await _move_selected(engine, source, task, task.scope, selected or Selected())
+            status, failure = await _move_some(engine, source, task, held_until_ms, selected)
     after = engine.moves.get(handle)
     assert after is not None, "an active task stays in the table"
     if status is not MoveStatus.RUNNING:
@@ -180,7 +184,9 @@ def _status(engine: Engine, task: MoveTask, source: Queue | None, now_ms: int) -
     return MoveStatus.RUNNING, ""
 
 
-async def _move_some(engine: Engine, source: Queue, task: MoveTask, held_until_ms: int) -> tuple[MoveStatus, str]:
+async def _move_some(
+    engine: Engine, source: Queue, task: MoveTask, held_until_ms: int, selected: Selected
+) -> tuple[MoveStatus, str]:
     """Takes and moves one batch. Returns RUNNING, or how and why the task ends after it."""
     request = TakeRequest(
         count_max=min(size_batch(task.rate_max, task.moved, BATCH_MAX), task.to_move - task.moved),
@@ -192,7 +198,11 @@ async def _move_some(engine: Engine, source: Queue, task: MoveTask, held_until_m
     for shard in shards:
         taken = await engine.coherence.transfer.take(shard, request)
         if taken.received or taken.is_unfinished:
-            failure = await move_batch(engine, shard, task, taken.received)
+            targets = Targets()
+            failure = await move_batch(engine, shard, task, taken.received, targets)
+            if targets.stayed:
+                end_id = ids.text_of(engine.addresses.next(engine.store.partition_count))
+                selected.rest = MoveScope(EVERYTHING, end_id, task.to_move, count_max=task.to_move)
             return (MoveStatus.FAILED, failure) if failure else (MoveStatus.RUNNING, "")
         if await engine.coherence.read_path.wait_for_more(shard, taken):
             return MoveStatus.RUNNING, ""
@@ -208,20 +218,20 @@ async def _move_selected(
     engine: Engine, source: Queue, task: MoveTask, scope: MoveScope, selected: Selected
 ) -> tuple[MoveStatus, str]:
     """Moves the next matches. Returns RUNNING, or how and why the task ends after them."""
+    allowed = _UNBOUNDED if scope.count_max is None else scope.count_max - task.moved - selected.targets.stayed
+    count_max = min(size_batch(task.rate_max, task.moved, BATCH_MAX), allowed)
     async with engine.coherence.transfer.movers:
-        found = await selected.take(engine, source, scope, size_batch(task.rate_max, task.moved, BATCH_MAX))
+        found = await selected.take(engine, source, scope, count_max) if count_max > 0 else None
         if found is None:
-            return (MoveStatus.FAILED, matches.HELD) if selected.held else (MoveStatus.COMPLETED, "")
+            return MoveStatus.FAILED if selected.failure else MoveStatus.COMPLETED, selected.failure
         for number, run in groupby(found, lambda one: one.shard):
-            pending = {one.message.address: one.message for one in run}
+            shard, pending = source.with_shard(number), {one.message.address: one.message for one in run}
             if _is_cancelling(engine, task):
                 break
             try:
-                failure = await _move_part(engine, source.with_shard(number), task, list(pending.values()), pending)
+                await _move_part(engine, shard, task, list(pending.values()), pending, selected.targets)
             except QueueFull as error:
-                failure = _explain_full(error)
-            if failure:
-                return MoveStatus.FAILED, failure
+                return MoveStatus.FAILED, _explain_full(error)
     return MoveStatus.RUNNING, ""
 
 
@@ -256,7 +266,9 @@ async def _finish_on_cancel[T](work: Coroutine[object, object, T]) -> T:
         raise
 
 
-async def move_batch(engine: Engine, source: Queue, task: MoveTask, received: Sequence[Received]) -> str:
+async def move_batch(
+    engine: Engine, source: Queue, task: MoveTask, received: Sequence[Received], targets: Targets
+) -> str:
     """Moves the messages taken from the shard `source`, and counts them in the table. Returns why the task must fail,
     or "". Messages without a target queue become ready again, and so do those that a cancel overtakes. Raises CqsError
     if the store or cache failed; what was not moved then becomes ready again, too."""
@@ -267,7 +279,7 @@ async def move_batch(engine: Engine, source: Queue, task: MoveTask, received: Se
             async for messages in transfer.read_contents(source, received):
                 if _is_cancelling(engine, task) or _explain_damage(engine, source, pending, messages):
                     break
-                failure = await _move_part(engine, source, task, messages, pending) or failure
+                await _move_part(engine, source, task, messages, pending, targets)
     except QueueFull as error:
         failure = _explain_full(error)
     except CqsError:
@@ -294,53 +306,50 @@ def _explain_damage(engine: Engine, source: Queue, pending: dict[int, Received],
 
 
 async def _move_part[T](
-    engine: Engine, source: Queue, task: MoveTask, messages: Sequence[Message], pending: dict[int, T]
-) -> str:
-    """Moves these messages to their targets, and removes the moved ones from `pending`. Returns why the task must fail,
-    or "". Raises QueueFull once a target has got the messages that fit."""
-    failure = ""
+    engine: Engine,
+    source: Queue,
+    task: MoveTask,
+    messages: Sequence[Message],
+    pending: dict[int, T],
+    targets: Targets,
+) -> None:
+    """Moves those of the messages that have a target, and removes them from `pending`. Raises QueueFull once a target
+    has got the messages that fit."""
     batches: dict[int, tuple[Queue, list[Move]]] = {}
+    revived: set[int] = set()
     for message in messages:
-        target, reason = _target(engine, task, source, message)
-        if target is None:
-            failure = reason
+        if (target := targets.choose(engine, task, source, message)) is None:
             continue
-        batch = batches.setdefault(target.uid, (target, []))[1]
-        batch.append(Move(message.address, _as_new_message(engine, source, target, message)))
+        new = _as_new_message(engine, task, source, target, message)
+        batches.setdefault(target.uid, (target, []))[1].append(Move(message.address, new))
+        if new.body != message.body:
+            revived.add(new.address)
     for target, moves in batches.values():
         room = await limit.admit(engine, target, len(moves))
         arrived = await engine.coherence.transfer.move(source, target, moves[:room])
-        engine.moves.count(task.handle, len(arrived))
+        engine.moves.count(task.handle, len(arrived), sum(one.address in revived for one in arrived))
         for move in moves[:room]:
             del pending[move.old_address]
         if room < len(moves):
             raise limit.refuse(engine, target, len(moves) - room)
-    return failure
 
 
-def _target(engine: Engine, task: MoveTask, source: Queue, message: Message) -> tuple[Queue | None, str]:
-    arn = task.target_arn or message.source_arn
-    if not arn:
-        return None, NO_SOURCE
-    target = engine.registry.of_arn(arn)
-    if target is None or target.key == source.key or target.settings.is_fifo != source.settings.is_fifo:
-        return None, NO_QUEUE
-    if task.allowed_arns is not None and target.arn not in task.allowed_arns:
-        return None, f"AccessDenied: a message came from {arn}, which no longer uses this queue. Name a destination."
-    return target, ""
-
-
-def _as_new_message(engine: Engine, source: Queue, target: Queue, message: Message) -> Message:
+def _as_new_message(engine: Engine, task: MoveTask, source: Queue, target: Queue, message: Message) -> Message:
     """Returns the message as if it were sent to the target now: with a new id and time, and without its history. A job
     keeps its own id."""
     now_ms = engine.clock.now_ms()
     delay_ms, is_retry = target.settings.delay_ms, pool_rules.is_retry(message, source, target)
     attributes = remove_failure(message.attributes) if is_retry else message.attributes
+    body = message.body
+    if target.pool and task.scope and task.scope.is_expiry_removed:
+        body = remove_past_expiry(body, now_ms)
     if pool_rules.may_be_job(source, target, engine.registry.of_arn(message.source_arn or "")):
-        attributes = keep_job_id(message, message.body, attributes)
+        attributes = keep_job_id(message, body, attributes)
     return msgspec.structs.replace(
         message,
         address=engine.addresses.next(engine.store.partition_count),
+        body=body,
+        md5=message.md5 if body == message.body else b"",
         attributes=attributes,
         sent_ms=now_ms,
         visible_ms=now_ms + delay_ms if delay_ms else 0,

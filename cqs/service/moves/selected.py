@@ -10,6 +10,7 @@ from cqs.model import ids
 from cqs.model.queue import Queue
 from cqs.service import matches
 from cqs.service.engine import Engine
+from cqs.service.moves.targets import Targets
 from cqs.service.peek import Peeked
 from cqs.store.interface import MoveScope
 
@@ -23,6 +24,14 @@ class Selected:
         self._waiting: list[Peeked] = []
         self.held = 0
         """How many matches were held back so far (`cqs.service.matches`)."""
+        self.targets = Targets()
+        self.rest: MoveScope | None = None
+        """The scope with which a task that has none goes on behind a message that must stay."""
+
+    @property
+    def failure(self) -> str:
+        """Says why some matches have stayed, or is "" if none has."""
+        return self.targets.failure or (matches.HELD if self.held else "")
 
     async def take(self, engine: Engine, source: Queue, scope: MoveScope, count_max: int) -> list[Peeked] | None:
         """Returns the next matches of one page, which may have none, or None at the end. Raises as `matches.scan`."""

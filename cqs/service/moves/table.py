@@ -72,10 +72,12 @@ class MoveTable:
             if not self._of_source[task.source]:
                 del self._of_source[task.source]
 
-    def count(self, handle: str, moved: int) -> None:
-        """Adds to the number of messages that the task has moved."""
+    def count(self, handle: str, moved: int, expiries_removed: int = 0) -> None:
+        """Adds to the number of messages that the task has moved, and of the jobs among them that lost their expiry."""
         task = self._tasks[handle]
-        self._tasks[handle] = msgspec.structs.replace(task, moved=task.moved + moved)
+        self._tasks[handle] = msgspec.structs.replace(
+            task, moved=task.moved + moved, expiries_removed=task.expiries_removed + expiries_removed
+        )
 
     def active(self) -> list[MoveTask]:
         return [task for task in self._tasks.values() if task.status in ACTIVE]

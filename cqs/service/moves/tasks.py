@@ -110,6 +110,9 @@ async def start(
     rate_max: int,
     allowed_arns: frozenset[str] | None = None,
     wanted: Filter | None = None,
+    *,
+    count_max: int | None = None,
+    is_expiry_removed: bool = False,
 ) -> str:
     """Starts a task and returns its handle, durably. If `target_arn` is empty, each message returns to the queue it
     came from. `rate_max` is in messages per second, and 0 sets no limit. Raises ResourceNotFound if a queue does not
@@ -117,7 +120,8 @@ async def start(
     ServiceUnavailable while the cache is being filled, StoreUnavailable, OutcomeUnknown.
 
     With `wanted`, the task has a scope, and the source may be any queue. That raises UnsupportedOperation while an
-    older server runs. An archive's task always has a scope, since its messages come back while it runs."""
+    older server runs. An archive's task always has a scope, since its messages come back while it runs. The keyword
+    arguments are those of `MoveScope`, and need `wanted`."""
     source = _source(engine, source_arn)
     if wanted is None and engine.registry.list_archive_sources(source):
         wanted = EVERYTHING
@@ -130,7 +134,12 @@ async def start(
         reason = f"Must be between 1 and {limits.MOVE_RATE_MAX}, if provided."
         raise InvalidParameterValue.of(rate_max, "MaxNumberOfMessagesPerSecond", reason)
     await _fill(engine, source)
-    scope = None if wanted is None else await _build_scope(engine, source, wanted)
+    scope = None
+    if wanted is not None:
+        await engine.cluster.require(MOVE_SCOPES)
+        end_id = ids.text_of(engine.addresses.next(engine.store.partition_count))
+        count = count_max or await _count_matches(engine, source, wanted)
+        scope = MoveScope(wanted, end_id, count, count_max, is_expiry_removed)
     task = MoveTask(
         handle=_write_handle(engine, source_arn),
         source=source.key,
@@ -144,7 +153,7 @@ async def start(
         started_ms=engine.clock.now_ms(),
     )
     async with _lock_source(engine, task):
-        await _load(engine)
+        await refresh(engine)
         with engine.moves.starting(source.key):
             task = _newest(engine, task)
             await _save_new(engine, task)
@@ -157,13 +166,11 @@ async def start(
     return task.handle
 
 
-async def _build_scope(engine: Engine, source: Queue, wanted: Filter) -> MoveScope:
-    await engine.cluster.require(MOVE_SCOPES)
-    end_id = ids.text_of(engine.addresses.next(engine.store.partition_count))
+async def _count_matches(engine: Engine, source: Queue, wanted: Filter) -> int | None:
     if wanted.is_empty:
-        return MoveScope(wanted, end_id, (await counts.count(engine, source)).ready)
+        return (await counts.count(engine, source)).ready
     counted = await matches.count(engine, source, wanted.matches, wanted)
-    return MoveScope(wanted, end_id, counted.found if counted.is_whole else None)
+    return counted.found if counted.is_whole else None
 
 
 def _newest(engine: Engine, task: MoveTask) -> MoveTask:
@@ -216,7 +223,7 @@ async def cancel(engine: Engine, handle: str) -> int:
     it. Idempotent while the task is ending. Raises InvalidParameterValue for an invalid handle, ResourceNotFound if
     there is no such task or it has ended, StoreUnavailable, OutcomeUnknown."""
     _source(engine, source_arn_of(handle))
-    await _load(engine)
+    await refresh(engine)
     task = engine.moves.get(handle)
     if task is None or task.status not in ACTIVE:
         raise ResourceNotFound("Task does not exist.")
@@ -231,7 +238,7 @@ async def cancel(engine: Engine, handle: str) -> int:
 async def listed(engine: Engine, source_arn: str, limit: int) -> list[MoveTask]:
     """Returns a source's tasks as `tasks_of` does, after reading what other nodes have changed. Also raises
     StoreUnavailable."""
-    await _load(engine)
+    await refresh(engine)
     return tasks_of(engine, source_arn, limit)
 
 
@@ -282,7 +289,8 @@ def missing(parameter: str) -> ResourceNotFound:
     return ResourceNotFound(f"The resource that you specified for the {parameter} parameter doesn't exist.")
 
 
-async def _load(engine: Engine) -> None:
+async def refresh(engine: Engine) -> None:
+    """Reads what other nodes have changed into the table. Raises StoreUnavailable."""
     if not engine.moves.is_current:
         await load_all(engine)
 

@@ -42,7 +42,7 @@ MORE = (
 
 def concrete(path: str, message: str) -> str:
     """Returns the path with real names filled in; "" if there is no such thing."""
-    if "{job}" in path or path in ("/moves/task", "/users/{user}"):
+    if path in ("/moves/task", "/users/{user}"):
         return ""
     values = {
         "{account}": ACCOUNT,

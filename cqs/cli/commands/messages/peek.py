@@ -1,6 +1,7 @@
 """`cqs peek`: shows messages without receiving them."""
 
 from collections.abc import Iterable
+from itertools import chain, islice
 from textwrap import indent
 from typing import Any
 
@@ -53,7 +54,10 @@ def command(
     if not members:
         warn_of_no_effect("without an option that selects messages", "scan_limit")
     found = selection.peek(client, url, count, members | {"State": state, "ScanLimit": scan_limit})
-    _show(session, found, is_detailed=traceback)
+    first = list(islice(found, 1))
+    if not first:
+        selection.warn_of_unknown_origin(session, url, members)
+    _show(session, chain(first, found), is_detailed=traceback)
 
 
 def _show(session: Session, messages: Iterable[dict[str, Any]], *, is_detailed: bool) -> None:

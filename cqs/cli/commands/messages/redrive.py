@@ -84,6 +84,8 @@ def command(
     if members:
         total = started.get("ApproximateNumberOfMessagesToMove")
         session.warn("the search for matches goes on" if total is None else f"{counted(total, 'message')} to move")
+        if total == 0:
+            selection.warn_of_unknown_origin(session, url, members)
     _warn_of_pauses(session, url, target)
     if is_waiting:
         task = _wait(session, source)
@@ -111,6 +113,8 @@ def _show_counts(session: Session, url: str, destination: str | None, members: d
     arns = (destination or one["Attributes"].get("DeadLetterQueueSourceArn", "") for one in found)
     counts = Counter(arn.rpartition(":")[2] or "(unknown: needs --to)" for arn in arns)
     session.warn(f"{counted(counts.total(), 'message')} would be moved")
+    if not counts:
+        selection.warn_of_unknown_origin(session, url, members)
     session.show(counts, ["to", "messages"], sorted(counts.items()))
 
 

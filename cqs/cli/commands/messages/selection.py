@@ -7,6 +7,9 @@ import click
 
 from cqs.cli.commands.server_command import Session
 from cqs.client import CallFailed, Client
+from cqs.client.optional import optional_calls
+from cqs.model.options.table import ARCHIVE
+from cqs.model.queue import name_of_url
 from cqs.util.clock import SystemClock
 from cqs.util.moment import EXAMPLES, parse_moment_ms, write_moment
 
@@ -67,6 +70,24 @@ def read_selection(session: Session, given: Mapping[str, Any]) -> dict[str, Any]
         "SourceQueueName": given["origin"].rpartition("/")[2].rpartition(":")[2] if given["origin"] else None,
     }
     return {member: value for member, value in members.items() if value is not None}
+
+
+def warn_of_unknown_origin(session: Session, url: str, members: Mapping[str, Any]) -> None:
+    """Warns if --from names no queue whose dead letters or deleted messages go to this one. Call it when nothing has
+    matched, since messages outlast their queue. It is silent if the caller can't find out."""
+    if (origin := members.get("SourceQueueName")) is None:
+        return
+    name, client, origin_url = name_of_url(url), session.client, f"{url.rpartition('/')[0]}/{origin}"
+    try:
+        with optional_calls():
+            if client.call("ListQueueTags", QueueUrl=origin_url).get("Tags", {}).get(ARCHIVE.name) == name:
+                return
+            found = client.call("GetQueueAttributes", QueueUrl=origin_url, AttributeNames=["RedrivePolicy"])
+        if f':{name}"' not in found.get("Attributes", {}).get("RedrivePolicy", ""):
+            session.warn(f"--from {origin} matches nothing: {name} is not its dead-letter queue or archive")
+    except CallFailed as error:
+        if error.is_not_found:
+            session.warn(f"--from {origin} matches nothing: there is no such queue; check its spelling")
 
 
 def peek(client: Client, url: str, count: int, members: Mapping[str, Any]) -> Iterator[dict[str, Any]]:

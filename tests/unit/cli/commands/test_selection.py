@@ -11,7 +11,7 @@ from cqs.util.moment import write_moment
 from tests.protocol.measured import measured
 from tests.support.archives import MINUTE_MS, list_bodies, make_archived, put_away
 from tests.support.shell import Shell
-from tests.unit.service.moves.dead_letters import running
+from tests.unit.service.moves.dead_letters import running, source_of
 
 
 @pytest.fixture
@@ -99,3 +99,19 @@ async def test_resend_gives_the_copy_another_group(shell):
     await shell.text("resend", "ledger.fifo", original.message_id, "--group", "new", "--delete")
 
     assert [one.group for one in await shell.node.bench.stored(queue)] == ["new"]
+
+
+@pytest.mark.parametrize("command", [["redrive"], ["redrive", "--dry-run"], ["peek"]])
+@pytest.mark.parametrize(
+    ("origin", "told"),
+    [("biling", "there is no such queue"), ("other", "is not its dead-letter queue"), ("billing", ""), ("failing", "")],
+)
+async def test_a_source_that_is_none_of_the_queues_is_pointed_out(shell, command, origin, told):
+    _, archive = await make_archived(shell.node.bench)
+    await shell.node.bench.create("other")
+    await source_of(shell.node.bench, "failing", archive)
+
+    result = await shell.run(*command, "archive", "--from", origin)
+
+    assert (result.exit_code, f"--from {origin} matches nothing" in result.stderr) == (0, bool(told))
+    assert told in result.stderr

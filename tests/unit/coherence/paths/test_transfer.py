@@ -13,7 +13,8 @@ from cqs.model.message import Message
 from cqs.model.queue import Queue, QueueName
 from cqs.service import queues, revisibility
 from cqs.service.moves import tasks as move_tasks
-from cqs.service.moves.runner import LEASE_MS, NO_QUEUE, step
+from cqs.service.moves.runner import LEASE_MS, step
+from cqs.service.moves.targets import NO_QUEUE
 from cqs.store.interface import Move, MoveStatus, MoveTask, TargetGone
 from tests.support.cluster import Town
 from tests.support.engine import ACCOUNT, Bench, no_pause, sleeping

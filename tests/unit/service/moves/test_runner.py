@@ -9,11 +9,13 @@ from cqs.cache.interface import State, TakeRequest
 from cqs.errors import CacheUnavailable, OutcomeUnknown, StoreUnavailable
 from cqs.model import ids, limits
 from cqs.model.message import Attribute, Message
+from cqs.model.message_filter import EVERYTHING
 from cqs.model.queue import Queue
 from cqs.model.sharding.shard import shard_of
 from cqs.service import delete, queues
 from cqs.service.moves import tasks as move_tasks
-from cqs.service.moves.runner import BUG, LEASE_MS, NO_QUEUE, NO_SOURCE, TOO_LONG, step
+from cqs.service.moves.runner import BUG, LEASE_MS, TOO_LONG, step
+from cqs.service.moves.targets import NO_QUEUE, NO_SOURCE
 from cqs.service.peek import peek
 from cqs.service.receive import ReceiveRequest, receive
 from cqs.service.send import MessageInput, send
@@ -272,7 +274,7 @@ async def test_target_that_disappears_fails_the_task() -> None:
         await yield_until(lambda: not bench.engine.moves.active())
 
     task = newest(bench, dead)
-    assert (task.status, task.failure, task.moved) == (MoveStatus.FAILED, NO_QUEUE, 1)
+    assert (task.status, task.failure.partition(":")[0], task.moved) == (MoveStatus.FAILED, NO_QUEUE, 1)
     assert await bench.store.move_tasks() == [task]
     assert sorted(await bench.bodies(dead)) == ["three", "two"]
 
@@ -324,10 +326,30 @@ async def test_message_without_an_original_source_fails_the_task_and_stays() -> 
     await carry_out(bench)
 
     task = newest(bench, dead)
-    assert (task.status, task.failure, task.moved) == (MoveStatus.FAILED, NO_SOURCE, 1)
+    assert (task.status, task.failure.partition(":")[0], task.moved) == (MoveStatus.FAILED, NO_SOURCE, 1)
     assert await bench.bodies(orders) == ["one"]
     (stayed,) = await bench.receive(dead)
     assert (stayed.message.body, stayed.received.receive_count) == ("sent to the dead-letter queue", 1)
+
+
+@pytest.mark.parametrize("wanted", [None, EVERYTHING])
+@pytest.mark.parametrize(("suffix", "stayed"), [("", ["direct"]), (".fifo", ["direct", "a1", "a2"])])
+async def test_only_its_fifo_group_stays_behind_a_message_without_a_source(monkeypatch, wanted, suffix, stayed):
+    monkeypatch.setattr("cqs.service.moves.runner.BATCH_MAX", 3)
+    bench = await make_bench()
+    orders, dead = await one_pair(bench, suffix=suffix)
+    await bury(bench, orders, "a0", group="a")
+    await bench.send(dead, "direct", group="a")
+    await bury(bench, orders, "a1", "a2", group="a")
+    await bury(bench, orders, "b0", "b1", "b2", "b3", group="b")
+    await move_tasks.start(bench.engine, dead.arn, "", 0, wanted=wanted)
+
+    await carry_out(bench)
+
+    task, left = newest(bench, dead), await bench.stored(dead)
+    assert ([one.body for one in left], task.status, task.moved) == (stayed, MoveStatus.FAILED, 8 - len(stayed))
+    assert task.failure.startswith(f"{NO_SOURCE}: Message {left[0].message_id} was sent directly")
+    assert f" {len(stayed)} message" in task.failure
 
 
 async def test_task_does_not_run_for_ever() -> None:

@@ -1,4 +1,4 @@
-"""Reads the JSON envelope in which a topic delivers a message, so that pages can show what was published."""
+"""Reads the JSON envelope in which a topic delivers a message, to show and search what was published."""
 
 from typing import Literal
 

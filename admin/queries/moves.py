@@ -1,0 +1,91 @@
+"""Finds move tasks, which any node may have started, and says in plain words how each stands."""
+
+import re
+from contextlib import suppress
+
+import msgspec
+
+from cqs.errors import ResourceNotFound, StoreUnavailable
+from cqs.model.limits import MOVE_TASK_MS_MAX
+from cqs.model.queue import Queue
+from cqs.service.moves import tasks as move_tasks
+from cqs.service.moves.runner import TOO_LONG
+from cqs.service.moves.table import ACTIVE
+from cqs.service.moves.targets import NO_QUEUE
+from cqs.store.interface import MoveStatus, MoveTask
+
+from ..context import RequestContext
+from ..render.formats import counted, duration
+
+_STATES = {
+    MoveStatus.RUNNING: ("running", "flight"),
+    MoveStatus.CANCELLING: ("stopping", "flight"),
+    MoveStatus.CANCELLED: ("stopped", ""),
+    MoveStatus.FAILED: ("failed", "danger"),
+    MoveStatus.COMPLETED: ("done", "good"),
+}
+_BARE_CODES = {
+    NO_QUEUE: "The source queue or the destination was deleted during the move.",
+    TOO_LONG: f"The move did not end within {duration(MOVE_TASK_MS_MAX)}. Start it again to move the rest.",
+}
+_CODE = re.compile(r"\A[\w.]+: ")
+_ONLY_READY = "A redrive takes only the messages that are ready: not those in flight, delayed or already moved."
+
+
+class Move(msgspec.Struct, frozen=True, kw_only=True):
+    """Describes a move task for display. `tone` is the colour of its `status` and its `problem`."""
+
+    task: MoveTask
+    title: str
+    path: str
+    status: str
+    tone: str
+    problem: str
+
+    @property
+    def is_running(self) -> bool:
+        return self.task.status in ACTIVE
+
+
+def describe_task(context: RequestContext, task: MoveTask) -> Move:
+    """Converts a move task for display. It is "done" only if it has moved something, and all that it expected."""
+    status, tone = _STATES[task.status]
+    problem = _BARE_CODES.get(task.failure) or _CODE.sub("", task.failure)
+    missing = (task.total or 0) - task.moved
+    if task.status is MoveStatus.COMPLETED and not task.moved:
+        status, tone, problem = "nothing moved", "flight", f"No message was found to move. {_ONLY_READY}"
+    elif task.status is MoveStatus.COMPLETED and missing > 0:
+        status, tone = "partly moved", "flight"
+        problem = f"{counted(missing, 'message was', 'messages were')} not found. {_ONLY_READY}"
+    return Move(
+        task=task,
+        title=f"{task.source.name} to {task.target_arn.rpartition(':')[2] or 'where each came from'}",
+        path=context.links.to("/moves/task", handle=task.handle),
+        status=status,
+        tone=tone,
+        problem=problem,
+    )
+
+
+async def find_task(context: RequestContext, handle: str) -> MoveTask:
+    """Returns the task of this handle. Raises ResourceNotFound."""
+    await refresh_tasks(context)
+    task = context.console.engine.moves.get(handle)
+    if task is None or not context.viewer.sees(task.source.account):
+        raise ResourceNotFound("There is no such move, or it ended long ago.")
+    return task
+
+
+async def find_running(context: RequestContext, queue: Queue) -> Move | None:
+    """Returns the move that is emptying the queue, if any. Every node hears of a start but not of an end, so the store
+    is read only while a task seems to run."""
+    table = context.console.engine.moves
+    if any(task.status in ACTIVE for task in table.of_source(queue.key, 1)):
+        await refresh_tasks(context)
+    return next((describe_task(context, task) for task in table.of_source(queue.key, 1) if task.status in ACTIVE), None)
+
+
+async def refresh_tasks(context: RequestContext) -> None:
+    """Reads what other nodes have done. While the store is down, pages show what this node knows."""
+    with suppress(StoreUnavailable):
+        await move_tasks.refresh(context.console.engine)
