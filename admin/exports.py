@@ -1,7 +1,7 @@
 """Downloads: tables as CSV, and queues as the TOML that `cqs serve` reads (`[[queue]]`). Always sent as attachments.
 
 Message bodies are untrusted, and a spreadsheet evaluates a cell that starts like a formula, so such a start is prefixed
-with a quote. The rest of a cell stays as it is.
+with a quote. The rest of a cell stays as it is, so the file must be read with commas as its separators.
 """
 
 import asyncio

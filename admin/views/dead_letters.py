@@ -127,7 +127,7 @@ async def list_dead_letters(context: RequestContext, queue: Queue) -> tuple[list
 
 async def _matching(wanted: LetterFilter, scanned: list[DeadLetter]) -> list[DeadLetter]:
     letters = _take_turns(scanned, lambda one: one.found)
-    return [one async for one in letters if wanted.matches(one.found.message, one.kind)]
+    return [one async for one in letters if wanted.matches_kind(one.kind) and wanted.matches_content(one.found.message)]
 
 
 async def _scan(context: RequestContext, queue: Queue, within: LetterFilter) -> tuple[list[DeadLetter], int | None]:

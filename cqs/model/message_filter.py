@@ -77,14 +77,22 @@ class Filter(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         is_in_time = self.start <= address < self.end
         return is_in_time and self.group in (None, group or "") and self.tenant in (None, tenant_of(group))
 
-    def matches(self, message: Message, kind: Kind | None = None) -> bool:
-        """Returns whether the message meets all conditions. `kind` saves classifying it again."""
+    def matches(self, message: Message) -> bool:
+        """Returns whether the message meets all conditions."""
+        is_any_kind = self.shape is None and self.error is None
+        return self.matches_content(message) and (is_any_kind or self.matches_kind(classify(message)))
+
+    def matches_kind(self, kind: Kind) -> bool:
+        """Returns whether a dead letter of this kind meets the conditions on its shape and its error."""
+        return self.shape in (None, kind.shape) and self.error in (None, kind.error)
+
+    def matches_content(self, message: Message) -> bool:
+        """Returns whether the message meets the conditions that `matches_kind` leaves out."""
         return (
             self.admits(message.address, message.group)
             and self._has_fields(message)
             and (self.search is None or _is_found(message, self.search))
             and (self.json_path is None or self._has_json(message.body) or self._has_published_json(message.body))
-            and ((self.shape is None and self.error is None) or self._is_kind(kind or classify(message)))
         )
 
     def _has_fields(self, message: Message) -> bool:
@@ -113,9 +121,6 @@ class Filter(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     def _has_published_json(self, body: str) -> bool:
         envelope = read_envelope(body)
         return envelope is not None and self._has_json(envelope.message)
-
-    def _is_kind(self, kind: Kind) -> bool:
-        return self.shape in (None, kind.shape) and self.error in (None, kind.error)
 
 
 EVERYTHING = Filter()

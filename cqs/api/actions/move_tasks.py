@@ -1,7 +1,5 @@
 """Serves StartMessageMoveTask, CancelMessageMoveTask, ListMessageMoveTasks, and the extension RedriveMessages."""
 
-import msgspec
-
 from cqs.api.actions.extensions import parse_filter
 from cqs.api.context import Context
 from cqs.api.peer_names import translate_arn
@@ -22,9 +20,6 @@ from cqs.shapes.move_tasks import (
 )
 from cqs.store.interface import MoveStatus, MoveTask
 
-FILTER_BYTES_MAX = 4_096
-"""The largest filter of a task, which is stored with it."""
-
 
 async def start_message_move_task(context: Context, request: StartMessageMoveTaskRequest) -> StartMessageMoveTaskResult:
     """Starts moving the messages of a dead-letter queue in the background. Also requires the permissions for what the
@@ -36,8 +31,6 @@ async def redrive_messages(context: Context, request: RedriveMessagesRequest) ->
     """Starts a move task for the matching messages. It is an action of its own, since a server that does not know the
     filters must refuse the call: as members of StartMessageMoveTask, it would ignore them and move everything."""
     wanted = parse_filter(request)
-    if len(msgspec.json.encode(wanted)) > FILTER_BYTES_MAX:
-        raise InvalidParameterValue(f"The filters of a redrive may have {FILTER_BYTES_MAX:,} bytes in all.")
     handle = await _start(context, request, wanted)
     total = task.total if (task := context.engine.moves.get(handle)) else None
     return RedriveMessagesResult(task_handle=handle, approximate_number_of_messages_to_move=total)

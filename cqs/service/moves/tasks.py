@@ -64,6 +64,8 @@ STARTED, CANCELLED = "move task", "move task cancelled"
 
 START_MS = 10_000
 """How long the lock for starting a task lasts, which is far longer than a start takes."""
+FILTER_BYTES_MAX = 4_096
+"""The largest filter of a task, which is stored with it."""
 _UUID_VERSION = 4
 
 
@@ -116,8 +118,8 @@ async def start(
 ) -> str:
     """Starts a task and returns its handle, durably. If `target_arn` is empty, each message returns to the queue it
     came from. `rate_max` is in messages per second, and 0 sets no limit. Raises ResourceNotFound if a queue does not
-    exist, InvalidParameterValue (a bad ARN or rate, no dead-letter queue, a task is already running), OverLimit,
-    ServiceUnavailable while the cache is being filled, StoreUnavailable, OutcomeUnknown.
+    exist, InvalidParameterValue (a bad ARN, rate or filter, no dead-letter queue, a task is already running),
+    OverLimit, ServiceUnavailable while the cache is being filled, StoreUnavailable, OutcomeUnknown.
 
     With `wanted`, the task has a scope, and the source may be any queue. That raises UnsupportedOperation while an
     older server runs. An archive's task always has a scope, since its messages come back while it runs. The keyword
@@ -133,6 +135,8 @@ async def start(
     if not 0 <= rate_max <= limits.MOVE_RATE_MAX:
         reason = f"Must be between 1 and {limits.MOVE_RATE_MAX}, if provided."
         raise InvalidParameterValue.of(rate_max, "MaxNumberOfMessagesPerSecond", reason)
+    if len(msgspec.json.encode(wanted)) > FILTER_BYTES_MAX:
+        raise InvalidParameterValue(f"The filters of a redrive may have {FILTER_BYTES_MAX:,} bytes in all.")
     await _fill(engine, source)
     scope = None
     if wanted is not None:

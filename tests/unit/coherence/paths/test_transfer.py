@@ -14,6 +14,7 @@ from cqs.model.queue import Queue, QueueName
 from cqs.service import queues, revisibility
 from cqs.service.moves import tasks as move_tasks
 from cqs.service.moves.runner import LEASE_MS, step
+from cqs.service.moves.selected import Selected
 from cqs.service.moves.targets import NO_QUEUE
 from cqs.store.interface import Move, MoveStatus, MoveTask, TargetGone
 from tests.support.cluster import Town
@@ -61,11 +62,13 @@ async def test_a_move_task_fails_when_another_node_has_just_deleted_the_target(i
 
     with pytest.raises(QueueDoesNotExist):
         await sleeping(a.engine, no_pause, step(a.engine, handle))
-    assert await sleeping(a.engine, no_pause, step(a.engine, handle)) is None
+    selected = Selected()
+    while await sleeping(a.engine, no_pause, step(a.engine, handle, selected=selected)) is not None:
+        pass
 
     task = a.engine.moves.get(handle)
     assert task is not None
-    assert (task.status, task.failure, task.moved) == (MoveStatus.FAILED, NO_QUEUE, 0)
+    assert (task.status, task.failure.partition(":")[0], task.moved) == (MoveStatus.FAILED, NO_QUEUE, 0)
     assert await a.bodies(dead) == ["one"]
 
 

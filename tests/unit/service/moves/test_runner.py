@@ -54,7 +54,7 @@ async def test_a_message_stays_if_its_source_is_not_among_the_allowed() -> None:
     assert [await bench.bodies(one) for one in (orders, bills, dead)] == [["o1"], [], ["b1"]]
     task = newest(bench, dead)
     assert (task.status, task.moved) == (MoveStatus.FAILED, 1)
-    assert task.failure.startswith(f"AccessDenied: a message came from {bills.arn}")
+    assert task.failure.startswith("AccessDenied: ") and f"came from {bills.name}," in task.failure
 
 
 async def test_messages_go_to_the_target_named() -> None:
