@@ -199,11 +199,6 @@ class RecentEvents(NullListener):
     def published(self, topic: Topic, published: Sequence[Published]) -> None:
         self._copies.extend([(one.message_id, copy.message_id) for one in published for copy in one.copies])
 
-    def link(self, old_id: str, new_id: str) -> None:
-        """Records that a message was sent again under a new id."""
-        if (old := ids.parse(old_id)) is not None and (new := ids.parse(new_id)) is not None:
-            self._moves.append((old, new))
-
     def follow(self, names: Iterable[str]) -> set[int]:
         """Returns the trail of these ids: the addresses among them, those of their copies, and those that these
         messages had before and after each move."""

@@ -9,18 +9,18 @@ from aiohttp import web
 from cqs.cache.bodies import cost
 from cqs.cache.interface import State
 from cqs.model.dead_letter_reason import Failure, read_failure
+from cqs.model.letter_kind import Kind, classify
 from cqs.model.limits import MOVE_RATE_MAX
-from cqs.model.queue import Queue, name_of_arn
+from cqs.model.queue import Queue
 from cqs.service.by_id import Change
-from cqs.service.moves import tasks as move_tasks
 from cqs.service.peek import Peeked, browse
-from cqs.store.interface import MoveTask
 
 from ..context import RequestContext
 from ..forms.filter import read_wanted_id
 from ..forms.letter_filter import LetterFilter, read_letter_filter
-from ..queries.dead_letters import Group, Kind, arrived_ms, classify, explain, grouped
+from ..queries.dead_letters import Group, arrived_ms, explain, grouped
 from ..queries.home import read_home_status
+from ..queries.moves import find_running, refresh_tasks
 from ..queries.queue_list import QueueListOptions, find
 from ..render.paging import paged
 from ..snippets import ELLIPSIS, Snippets, labelled_snippets, queue_url
@@ -32,7 +32,6 @@ SCANNED_MAX = 2_000
 SHOWN_MAX = 100
 GROUPS_MAX = 30
 TURN_BYTES = 100_000
-TASKS_SHOWN = 5
 SOURCES_SHOWN = 50
 QUEUES_MAX = 200
 
@@ -57,6 +56,7 @@ async def show_all(context: RequestContext) -> web.StreamResponse:
     rows = await build_rows(context, queues[:QUEUES_MAX])
     registry = context.console.engine.registry
     sources = {row.queue.uid: registry.sources(row.queue, "", 4) for row in rows}
+    await refresh_tasks(context)
     running = {task.source: task for task in context.console.engine.moves.active()}
     return context.page(
         "dead_letter_queues.html", rows=rows, sources=sources, running=running, left_out=len(queues) - len(rows)
@@ -104,7 +104,7 @@ async def show(context: RequestContext) -> web.StreamResponse:
         wanted_id=read_wanted_id(context),
         chips=wanted.describe(),
         names=[one.name for one in engine.registry.page(queue.account, "", "", NAMES_MAX)],
-        tasks=await _tasks(context, queue),
+        running=await find_running(context, queue),
         rate_max=MOVE_RATE_MAX,
         snippets=_snippets(context, queue),
     )
@@ -131,7 +131,7 @@ async def list_dead_letters(context: RequestContext, queue: Queue) -> tuple[list
 
 async def _matching(wanted: LetterFilter, scanned: list[DeadLetter]) -> list[DeadLetter]:
     letters = _take_turns(scanned, lambda one: one.found)
-    return [one async for one in letters if wanted.matches(one.found.message, one.kind)]
+    return [one async for one in letters if wanted.matches_kind(one.kind) and wanted.matches_content(one.found.message)]
 
 
 async def _scan(context: RequestContext, queue: Queue, within: LetterFilter) -> tuple[list[DeadLetter], int | None]:
@@ -160,13 +160,3 @@ def _groups(scanned: list[DeadLetter], wanted: LetterFilter) -> list[tuple[Group
     """Returns each group with the fields of the filter that selects just that group."""
     groups = grouped(one.kind for one in scanned)[:GROUPS_MAX]
     return [(one, wanted.select_kind(one.kind).write()) for one in groups]
-
-
-async def _tasks(context: RequestContext, queue: Queue) -> list[MoveTask]:
-    return await move_tasks.listed(context.console.engine, queue.arn, TASKS_SHOWN)
-
-
-def target_name(task: MoveTask) -> str:
-    """Returns the target of a move, in words."""
-    name = name_of_arn(task.target_arn) if task.target_arn else None
-    return name.name if name is not None else "where each came from"

@@ -6,6 +6,7 @@ from cqs.cache.interface import State
 from cqs.errors import ResourceNotFound
 from cqs.model import digests, ids
 from cqs.model.dead_letter_reason import read_failure, remove_failure
+from cqs.model.envelopes import read_envelope
 from cqs.model.jobs.job_body import read_task
 from cqs.model.jobs.job_id import read_job_id
 from cqs.model.message import Message
@@ -18,7 +19,6 @@ from ..exports import attachment
 from ..queries.history import read_journal, read_recent
 from ..queries.home import read_home_status
 from ..render.bodies import KINDS, attribute_text, format_body
-from ..render.envelopes import read_envelope
 from ..responses import redirect
 from ..snippets import Params, Snippets, labelled_snippets, queue_url, snippets
 

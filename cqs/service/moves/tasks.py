@@ -64,6 +64,8 @@ STARTED, CANCELLED = "move task", "move task cancelled"
 
 START_MS = 10_000
 """How long the lock for starting a task lasts, which is far longer than a start takes."""
+FILTER_BYTES_MAX = 4_096
+"""The largest filter of a task, which is stored with it."""
 _UUID_VERSION = 4
 
 
@@ -110,14 +112,18 @@ async def start(
     rate_max: int,
     allowed_arns: frozenset[str] | None = None,
     wanted: Filter | None = None,
+    *,
+    count_max: int | None = None,
+    is_expiry_removed: bool = False,
 ) -> str:
     """Starts a task and returns its handle, durably. If `target_arn` is empty, each message returns to the queue it
     came from. `rate_max` is in messages per second, and 0 sets no limit. Raises ResourceNotFound if a queue does not
-    exist, InvalidParameterValue (a bad ARN or rate, no dead-letter queue, a task is already running), OverLimit,
-    ServiceUnavailable while the cache is being filled, StoreUnavailable, OutcomeUnknown.
+    exist, InvalidParameterValue (a bad ARN, rate or filter, no dead-letter queue, a task is already running),
+    OverLimit, ServiceUnavailable while the cache is being filled, StoreUnavailable, OutcomeUnknown.
 
     With `wanted`, the task has a scope, and the source may be any queue. That raises UnsupportedOperation while an
-    older server runs. An archive's task always has a scope, since its messages come back while it runs."""
+    older server runs. An archive's task always has a scope, since its messages come back while it runs. The keyword
+    arguments are those of `MoveScope`, and need `wanted`."""
     source = _source(engine, source_arn)
     if wanted is None and engine.registry.list_archive_sources(source):
         wanted = EVERYTHING
@@ -129,8 +135,15 @@ async def start(
     if not 0 <= rate_max <= limits.MOVE_RATE_MAX:
         reason = f"Must be between 1 and {limits.MOVE_RATE_MAX}, if provided."
         raise InvalidParameterValue.of(rate_max, "MaxNumberOfMessagesPerSecond", reason)
+    if len(msgspec.json.encode(wanted)) > FILTER_BYTES_MAX:
+        raise InvalidParameterValue(f"The filters of a redrive may have {FILTER_BYTES_MAX:,} bytes in all.")
     await _fill(engine, source)
-    scope = None if wanted is None else await _build_scope(engine, source, wanted)
+    scope = None
+    if wanted is not None:
+        await engine.cluster.require(MOVE_SCOPES)
+        end_id = ids.text_of(engine.addresses.next(engine.store.partition_count))
+        count = count_max or await _count_matches(engine, source, wanted)
+        scope = MoveScope(wanted, end_id, count, count_max, is_expiry_removed)
     task = MoveTask(
         handle=_write_handle(engine, source_arn),
         source=source.key,
@@ -144,7 +157,7 @@ async def start(
         started_ms=engine.clock.now_ms(),
     )
     async with _lock_source(engine, task):
-        await _load(engine)
+        await refresh(engine)
         with engine.moves.starting(source.key):
             task = _newest(engine, task)
             await _save_new(engine, task)
@@ -157,13 +170,11 @@ async def start(
     return task.handle
 
 
-async def _build_scope(engine: Engine, source: Queue, wanted: Filter) -> MoveScope:
-    await engine.cluster.require(MOVE_SCOPES)
-    end_id = ids.text_of(engine.addresses.next(engine.store.partition_count))
+async def _count_matches(engine: Engine, source: Queue, wanted: Filter) -> int | None:
     if wanted.is_empty:
-        return MoveScope(wanted, end_id, (await counts.count(engine, source)).ready)
+        return (await counts.count(engine, source)).ready
     counted = await matches.count(engine, source, wanted.matches, wanted)
-    return MoveScope(wanted, end_id, counted.found if counted.is_whole else None)
+    return counted.found if counted.is_whole else None
 
 
 def _newest(engine: Engine, task: MoveTask) -> MoveTask:
@@ -216,7 +227,7 @@ async def cancel(engine: Engine, handle: str) -> int:
     it. Idempotent while the task is ending. Raises InvalidParameterValue for an invalid handle, ResourceNotFound if
     there is no such task or it has ended, StoreUnavailable, OutcomeUnknown."""
     _source(engine, source_arn_of(handle))
-    await _load(engine)
+    await refresh(engine)
     task = engine.moves.get(handle)
     if task is None or task.status not in ACTIVE:
         raise ResourceNotFound("Task does not exist.")
@@ -231,7 +242,7 @@ async def cancel(engine: Engine, handle: str) -> int:
 async def listed(engine: Engine, source_arn: str, limit: int) -> list[MoveTask]:
     """Returns a source's tasks as `tasks_of` does, after reading what other nodes have changed. Also raises
     StoreUnavailable."""
-    await _load(engine)
+    await refresh(engine)
     return tasks_of(engine, source_arn, limit)
 
 
@@ -282,7 +293,8 @@ def missing(parameter: str) -> ResourceNotFound:
     return ResourceNotFound(f"The resource that you specified for the {parameter} parameter doesn't exist.")
 
 
-async def _load(engine: Engine) -> None:
+async def refresh(engine: Engine) -> None:
+    """Reads what other nodes have changed into the table. Raises StoreUnavailable."""
     if not engine.moves.is_current:
         await load_all(engine)
 
