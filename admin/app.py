@@ -10,6 +10,7 @@ becomes an ordinary page and never shows a traceback.
 
 import asyncio
 from collections.abc import Awaitable, Callable, Hashable
+from dataclasses import replace
 from functools import partial
 
 import structlog
@@ -36,8 +37,10 @@ from .actions import log_in, undo
 from .admission import admit, describe_failure
 from .console import CONSOLE, Console
 from .context import ActionResult, RequestContext
+from .forms.edits import Conflict
 from .forms.parse import BadInput, Form, Receive, TooLarge, read_form
 from .render.links import PREFIX
+from .render.refusal import Refusal
 from .routes import ROUTES, Action, Page
 from .security import headers
 from .security.csrf import FIELD, HEADER, check_origin
@@ -171,7 +174,9 @@ async def _check_token_and_run(context: RequestContext, route: Action, form: For
     token = form.text(FIELD) or context.request.headers.get(HEADER, "")
     if context.console.sessions.is_valid_token(context.session, token):
         return await _run_action(context, route, form)
-    return await route.retry(context, form, BadInput(responses.EXPIRED)) if route.retry else responses.expired(context)
+    if route.retry is None:
+        return responses.expired(context)
+    return await _refuse(context, route, form, BadInput(responses.EXPIRED))
 
 
 def _authorize(context: RequestContext, permission: str | None) -> web.StreamResponse | None:
@@ -191,19 +196,28 @@ async def _run_action(context: RequestContext, route: Action, form: Form) -> web
             outcome = await route.act(context, form)
     except CqsError as error:
         if route.is_logged:
-            failed = [] if isinstance(error, BadInput) else [Change(_path_target(context), error=str(error))]
+            cause = error.__cause__ if isinstance(error, BadInput) else error
+            failed = [Change(_path_target(context), error=str(cause))] if isinstance(cause, CqsError) else []
             await responses.log(context, route.name, *noted, *failed)
-        if route.retry is not None:
-            return await route.retry(context, form, error)
-        if context.is_logged_in or isinstance(error, BadInput):
-            return responses.back(context, form, str(error))
-        return responses.back(context, form, describe_failure(context.console, context.request, error))
+        return await _refuse(context, route, form, error)
     if not isinstance(outcome, ActionResult):
         return outcome
     if route.is_logged:
         log_items = outcome.log_items or noted or [Change(outcome.target or _path_target(context), outcome.detail)]
         await responses.log(context, route.name, *log_items)
     return responses.redirect_after(context, outcome)
+
+
+async def _refuse(context: RequestContext, route: Action, form: Form, error: CqsError) -> web.StreamResponse:
+    """Shows the form again, with each problem beside its field."""
+    problems = error.problems if isinstance(error, BadInput) else {}
+    if route.retry is not None:
+        refusal = Refusal(problems, address=responses.read_back_path(context, form))
+        form = form.replace(error.fields) if isinstance(error, Conflict) else form
+        return await route.retry(replace(context, refusal=refusal), form, error)
+    if context.is_logged_in or isinstance(error, BadInput):
+        return responses.back(context, form, str(error), problems)
+    return responses.back(context, form, describe_failure(context.console, context.request, error))
 
 
 def _path_target(context: RequestContext) -> str:

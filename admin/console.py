@@ -6,10 +6,12 @@ from functools import partial
 from pathlib import Path
 
 from aiohttp import web
+from cachetools import LRUCache
 
 from cqs.auth.accounts import Accounts
 from cqs.cache.interface import ServerReport
 from cqs.model.sharding.shard import Shard
+from cqs.model.topic import Copy
 from cqs.service.engine import Engine
 from cqs.store.coordination import Node
 from cqs.telemetry.changes.log import ChangeLog
@@ -87,11 +89,14 @@ class Console:
     remote_nodes: RemoteNodesProbe
     live_audit: Probe[LiveAudit]
     result_cache: ResultCache
+    published_copies: LRUCache[tuple[int, str], list[Copy]]
+    """What became of the messages that were last published here, by the topic's uid and the message's id."""
     searches: JournalSearches
     assets: Assets
     templates: Templates
 
 
+PUBLISHED_MAX = 20
 NUMBERS_MAX = 10**14
 """Changes and jobs are numbered from a random start below this, so that a number has no meaning for another worker or
 node, which may get the next request."""
@@ -134,6 +139,7 @@ def make_console(
         remote_nodes=RemoteNodesProbe(engine),
         live_audit=Probe(partial(fetch_live_audit, about.audit_url, about.metrics_token), engine.clock, NOT_ANSWERED),
         result_cache=ResultCache(),
+        published_copies=LRUCache(PUBLISHED_MAX),
         searches=JournalSearches(),
         assets=resources.assets,
         templates=resources.templates,

@@ -14,6 +14,7 @@ from cqs.telemetry.changes.notes import Change
 
 from .console import Console
 from .render.links import PREFIX, Links, read_base_path
+from .render.refusal import Refusal, showing
 from .security.forwarded import client_address, is_secure, read_forwarded
 from .security.roles import Viewer, make_viewer
 from .security.session import Flash, Session
@@ -33,6 +34,8 @@ class ActionResult(NamedTuple):
     detail: str = ""
     key: tuple[str, str] = ("", "")
     log_items: Sequence[Change] = ()
+    is_warning: bool = False
+    """Whether the action did less than was asked."""
 
 
 @dataclass(frozen=True)
@@ -49,6 +52,8 @@ class RequestContext:
     """Whether a login is required. If not, only this machine has access."""
     is_logged_in: bool = True
     flash: Flash | None = None
+    refusal: Refusal | None = None
+    """Why the form of this request was refused."""
 
     @property
     def now_ms(self) -> int:
@@ -194,7 +199,9 @@ class RequestContext:
             "about": self.console.about,
         }
         templates = self.console.templates
-        text = templates.live(template, everything) if self.is_refresh else templates.page(template, everything)
+        flash = self.flash or Flash("")
+        with showing(self.refusal or Refusal(flash.problems, flash.typed)):
+            text = templates.live(template, everything) if self.is_refresh else templates.page(template, everything)
         body = text.encode(errors="backslashreplace")
         named = {"X-CQS-Console": "1"}
         return web.Response(body=body, status=status, headers=named, content_type="text/html", charset="utf-8")

@@ -1,6 +1,6 @@
 """Responses other than pages: static files, redirects with a flash message, error pages and cookies."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 
 from aiohttp import web
 
@@ -62,12 +62,14 @@ def expired(context: RequestContext) -> web.StreamResponse:
 def redirect_after(context: RequestContext, done: ActionResult) -> web.Response:
     """Redirects to the page after the action, which shows what was done."""
     key_id, secret = done.key
-    return _with_flash(context, redirect(done.path), Flash(done.text, key_id=key_id, secret=secret))
+    flash = Flash(done.text, key_id=key_id, secret=secret, is_warning=done.is_warning)
+    return _with_flash(context, redirect(done.path), flash)
 
 
-def back(context: RequestContext, form: Form, text: str) -> web.Response:
-    """Redirects to the page with the form, which shows why nothing was done."""
-    return _with_flash(context, redirect(read_back_path(context, form)), Flash(text, is_error=True))
+def back(context: RequestContext, form: Form, text: str, problems: Mapping[str, str] | None = None) -> web.Response:
+    """Redirects to the page with the form, which shows why nothing was done, and what was entered."""
+    flash = Flash(text, is_error=True, problems=dict(problems or {}), typed=form.list_short())
+    return _with_flash(context, redirect(read_back_path(context, form)), flash)
 
 
 def read_back_path(context: RequestContext, form: Form) -> str:

@@ -4,24 +4,28 @@ import json
 
 from cqs.auth.policy import parser
 from cqs.auth.policy.lint import check_resource_policy
+from cqs.errors import InvalidParameterValue
+from cqs.model import limits
+from cqs.model.identity import ACCOUNT_ID
 from cqs.service import permissions, queues
 
 from ..context import ActionResult, RequestContext
 from ..forms.edits import read_edit
 from ..forms.parse import Form
+from ..forms.problems import Problems, blame
 from ..views.policy import write_policy
 from .undo import offer
 
 
 async def save(context: RequestContext, form: Form) -> ActionResult:
-    """Saves the form's text as the queue's policy. Raises BadInput, InvalidAttributeValue with the reason, and what
-    `queues.change_settings` raises."""
+    """Saves the form's text as the queue's policy. Raises BadInput, and what `queues.change_settings` raises."""
     queue = context.queue("SetQueueAttributes")
     text = read_edit(form, "policy", write_policy(queue.settings.policy), "this queue")
     if text is None:
         return ActionResult("Nothing had changed.", context.links.queue(queue, "policy"), target=queue.arn)
     if text:
-        parser.read(text)
+        with blame("policy"):
+            parser.read(text)
         text = json.dumps(json.loads(text), ensure_ascii=False)
     await queues.change_settings(context.console.engine, queue, {"policy": text}, queue.version)
     offer(context, queue, f"The policy of {queue.name} was changed")
@@ -31,11 +35,19 @@ async def save(context: RequestContext, form: Form) -> ActionResult:
 
 
 async def add(context: RequestContext, form: Form) -> ActionResult:
-    """Adds a statement that allows accounts some actions. Raises what `permissions.add` raises."""
+    """Adds a statement that allows accounts some actions. Raises BadInput, and what `permissions.add` raises."""
     queue = context.queue("AddPermission")
     accounts, actions = form.text("accounts").split(), form.all("actions")
     label = form.word("label")
-    await permissions.add(context.console.engine, queue, label, accounts, actions)
+    with Problems() as problems:
+        if not limits.PERMISSION_LABEL.fullmatch(label):
+            problems.add("label", "A label has 1 to 80 letters, digits, hyphens and underscores.")
+        if not accounts or not all(map(ACCOUNT_ID.fullmatch, accounts)):
+            problems.add("accounts", "Enter accounts of twelve digits each, one per line.")
+        if not 1 <= len(actions) <= limits.PERMISSION_ACTIONS_MAX:
+            problems.add("actions", f"Tick 1 to {limits.PERMISSION_ACTIONS_MAX} actions.")
+    with blame("label", InvalidParameterValue):
+        await permissions.add(context.console.engine, queue, label, accounts, actions)
     offer(context, queue, f"{label} was added to the policy of {queue.name}")
     return ActionResult(f"{label} is in effect.", context.links.queue(queue, "policy"))
 

@@ -10,9 +10,10 @@ from cqs.service.encryption import report_queue
 from cqs.service.queue_attributes import to_attributes
 
 from ..context import ActionResult, RequestContext
-from ..forms.edits import find_edits, read_shown
-from ..forms.parse import Form
-from ..forms.queue import PLAIN, only_changes, read_settings, read_tags, write_editable
+from ..forms.edits import Conflict, compare, find_edits, read_shown
+from ..forms.parse import BadInput, Form
+from ..forms.problems import Problems
+from ..forms.queue import PLAIN, check_settings, only_changes, read_settings, read_tags, write_editable, write_tags
 from ..queries.alarms import find_early_expiries
 from .undo import offer
 
@@ -23,17 +24,22 @@ async def act(context: RequestContext, form: Form) -> ActionResult:
     queue = context.queue("SetQueueAttributes")
     engine = context.console.engine
     now = write_editable(engine.tuning, queue)
-    shown = read_shown(form, now)
-    changes = _read_changes(form, report_queue(engine.tuning, queue), shown, now)
-    gone, new = _read_tag_changes(form, queue, shown["tags"])
-    tags.check_new_tags(engine, queue.name, new)
-    wanted = {key: value for key, value in queue.tags.items() if key not in gone} | new
-    tags.check_tags(queue.name, wanted)
-    await authorize_archive(engine, queue.key, new, context.authorize)
-    if gone or new:  # A tag that this queue can't have must be refused before the settings are saved.
-        await queue_update.derive(
-            engine, queue, replace(queue, settings=replace(queue.settings, **changes), tags=wanted)
-        )
+    merged, edited = _merge(form, queue, now)
+    with Problems() as problems:
+        settings = report_queue(engine.tuning, queue).settings
+        read = read_settings(merged, problems, queue.key, queue.region, is_fifo=settings.is_fifo, only=edited)
+        changes = only_changes(settings, read)
+        settings = replace(queue.settings, **changes)
+        await check_settings(engine, problems, queue.key, queue.region, settings, changes)
+        with problems.check("tags"):
+            wanted = read_tags(merged.text("tags"))
+            gone = [key for key in queue.tags if key not in wanted]
+            new = {key: value for key, value in wanted.items() if queue.tags.get(key) != value}
+            tags.check_new_tags(engine, queue.name, new)
+            tags.check_tags(queue.name, wanted)
+            await authorize_archive(engine, queue.key, new, context.authorize)
+            if gone or new:  # A tag that this queue can't have must be refused before the settings are saved.
+                await queue_update.derive(engine, queue, replace(queue, settings=settings, tags=wanted))
     changed = await queues.change_settings(engine, queue, changes, queue.version) if changes else queue
     if gone:
         context.queue("UntagQueue")
@@ -50,21 +56,31 @@ async def act(context: RequestContext, form: Form) -> ActionResult:
     return ActionResult(text, context.links.queue(queue, "settings"), target=queue.arn)
 
 
-def _read_changes(form: Form, queue: Queue, shown: dict[str, str], now: dict[str, str]) -> dict[str, object]:
-    """Returns the settings that the user has changed. A setting of several fields takes those that were not edited from
-    the queue as it is now."""
-    entered = {name: form.text(name, value) for name, value in shown.items()} | {"tags": shown["tags"]}
+def _merge(form: Form, queue: Queue, now: dict[str, str]) -> tuple[Form, list[str]]:
+    """Returns the form of the queue as it is now with the user's edits, and the names of the edited fields. Raises
+    Conflict."""
+    shown = read_shown(form, now)
+    entered = {name: form.text(name, value) for name, value in shown.items()}
     for one in PLAIN:
         if one.kind is SWITCH and one.suits(is_fifo=queue.settings.is_fifo):
             entered[one.field] = form.text(one.field)  # a box that is not ticked is not sent
-    edited = find_edits(shown, entered, now, "this queue")
-    merged = Form([*now.items(), *((name, entered[name]) for name in edited)])
-    wanted = read_settings(merged, queue.key, queue.region, is_fifo=queue.settings.is_fifo, only=edited)
-    return only_changes(queue.settings, wanted)
+    shown["tags"], entered["tags"] = _merge_tags(shown["tags"], entered["tags"], queue.tags)
+    try:
+        edited = find_edits(shown, entered, now, "this queue")
+    except Conflict as conflict:
+        conflict.fields["tags"] = entered["tags"]
+        raise
+    return Form([*now.items(), *((name, entered[name]) for name in edited)]), edited
 
 
-def _read_tag_changes(form: Form, queue: Queue, shown: str) -> tuple[list[str], dict[str, str]]:
-    """Returns the tags to remove, and those to add or change."""
-    entered = read_tags(form.text("tags", shown))
-    edited = find_edits(read_tags(shown), entered, queue.tags, "this queue")
-    return [key for key in edited if key not in entered], {key: entered[key] for key in edited if key in entered}
+def _merge_tags(shown: str, entered: str, now: dict[str, str]) -> tuple[str, str]:
+    """Returns the field of tags, as shown and as entered, with what others have done to other tags. Text that can't be
+    read is returned as it was entered, to be refused along with the other wrong fields."""
+    try:
+        before, after = read_tags(shown), read_tags(entered)
+    except BadInput:
+        return write_tags(now), entered
+    edited, clashing = compare(before, after, now)
+    merged = {key: value for key, value in now.items() if key not in edited}
+    merged |= {key: after[key] for key in edited if key in after}
+    return shown if clashing else write_tags(now), write_tags(merged)

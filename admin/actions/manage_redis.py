@@ -3,14 +3,16 @@
 from cqs.cluster import server_changes
 
 from ..context import ActionResult, RequestContext
-from ..forms.parse import BadInput, Form
+from ..forms.parse import Form
+from ..forms.problems import blame
 
 
 async def add(context: RequestContext, form: Form) -> ActionResult:
     """Adds the Redis server at the form's address to the cluster. Raises AccessDenied, and what `add_server` raises."""
     context.check_server_account()
     address = form.word("address")
-    await server_changes.add_server(context.console.engine.cluster, address)
+    with blame("address"):
+        await server_changes.add_server(context.console.engine.cluster, address)
     return ActionResult(f"Redis server {address} was added.", context.links.to("/nodes"), target=address)
 
 
@@ -19,7 +21,6 @@ async def remove(context: RequestContext, form: Form) -> ActionResult:
     `remove_server` raises."""
     context.check_server_account()
     name = form.word("server")
-    if form.word("typed") != name:
-        raise BadInput(f"Nothing was done: type {name[:200]!r} to continue.")
+    form.check_typed(name)
     await server_changes.remove_server(context.console.engine.cluster, name)
     return ActionResult(f"Redis server {name} was removed.", context.links.to("/nodes"), target=name)

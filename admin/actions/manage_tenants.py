@@ -16,7 +16,7 @@ from cqs.telemetry.changes.notes import Change
 
 from ..context import ActionResult, RequestContext
 from ..forms.edits import find_edits, read_shown
-from ..forms.parse import BadInput, Form
+from ..forms.parse import Form
 from ..forms.tenant import UNGROUPED, read_limits, read_selection, read_tenant, write_limits
 from ..queries.backlogs import find_backlog, name_of
 from ..render.formats import counted
@@ -60,8 +60,7 @@ async def purge(context: RequestContext, form: Form) -> ActionResult:
     queue, selection = context.queue("PurgeZone"), read_selection(context)
     require_pool(queue)
     name = name_of(selection) or UNGROUPED
-    if form.word("typed") != name:
-        raise BadInput(f"Nothing was done: type {name!r} to continue.")
+    form.check_typed(name)
     what = f"{'tenant' if selection.zone is None else 'zone'} {name}"
     path = context.links.queue(queue, "tenant", tenant=tenant_of(name_of(selection)))
 

@@ -2,7 +2,7 @@
 `cqs.service.topics` raise."""
 
 import json
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from cqs.auth.topics import attach_subscriber, authorize, authorize_endpoint
 from cqs.errors import AccessDenied, NotFound
@@ -20,7 +20,8 @@ from cqs.util.json_syntax import find_mistake
 from ..context import ActionResult, RequestContext
 from ..forms.edits import find_edits, read_shown
 from ..forms.parse import BadInput, Form
-from ..forms.queue import may_own
+from ..forms.problems import Problems, blame
+from ..forms.queue import may_own, to_arn
 from ..queries.topics import build_caller, build_recovery, count_undelivered, find_topic
 from ..render.formats import counted
 from ..views.redrive import describe_pauses
@@ -30,6 +31,11 @@ from .undo import schedule
 REDRIVE_PAGES_MAX = 110
 """The most pages of undelivered messages that one request sends again."""
 _FILTER = ("FilterPolicy", "FilterPolicyScope")
+_ATTRIBUTES_OF_FIELD = {
+    "dead_letter": ("RedrivePolicy",),
+    "FilterPolicy": _FILTER,
+    "DeliveryPolicy": ("DeliveryPolicy",),
+}
 
 
 async def create(context: RequestContext, form: Form) -> ActionResult:
@@ -38,12 +44,16 @@ async def create(context: RequestContext, form: Form) -> ActionResult:
     if form.is_on("is_fifo") and not name.endswith(FIFO_SUFFIX):
         name += FIFO_SUFFIX
     key = TopicName(context.account, name)
+    ticks = {"FifoTopic": "is_fifo", "ContentBasedDeduplication": "is_content_dedup"}
     if not may_own(context.viewer, key.account):
         raise BadInput("Account: enter the twelve digits of an account that you may use.")
-    ticks = {"FifoTopic": "is_fifo", "ContentBasedDeduplication": "is_content_dedup"}
-    rules.check_name(name, is_fifo=form.is_on("is_fifo"))
-    if await topics.find(engine, key) is not None:
-        raise BadInput(f"A topic named {name!r} already exists.")
+    with Problems() as problems:
+        with problems.check("name"):
+            rules.check_name(name, is_fifo=form.is_on("is_fifo"))
+            if await topics.find(engine, key) is not None:
+                raise BadInput(f"A topic named {name!r} already exists.")
+        if form.is_on("is_content_dedup") and not form.is_on("is_fifo"):
+            problems.add("is_content_dedup", "Only a FIFO topic deduplicates. Tick FIFO too, or clear this box.")
     topic = await topics.create(engine, key, {one: "true" for one, tick in ticks.items() if form.is_on(tick)}, {})
     return ActionResult(f"Topic {name} was created.", context.links.topic(topic))
 
@@ -52,8 +62,7 @@ async def delete(context: RequestContext, form: Form) -> ActionResult:
     """Deletes the topic after the undo delay, if the user has typed its name. It uses the user's permissions at that
     time, and spares a new topic of the same name."""
     topic = (await find_topic(context, "DeleteTopic")).topic
-    if form.word("typed") != topic.name:
-        raise BadInput(f"Nothing was done: type {topic.name!r} to continue.")
+    form.check_typed(topic.name)
     path, pending_changes = context.links.to("/topics"), context.console.pending_changes
 
     async def work() -> Sequence[Change]:
@@ -73,27 +82,16 @@ async def subscribe(context: RequestContext, form: Form) -> ActionResult:
     """Subscribes a queue or a webhook to the topic. The field `queue` may have a webhook's URL. A subscriber that is
     subscribed already is an error, unless `is_allowing` asks to let the topic into the policies of its queues."""
     topic, engine = (await find_topic(context)).topic, context.console.engine
-    _check_json(form)
-    attributes = {name: form.word(name) for name in _FILTER if form.word("FilterPolicy")}
-    if form.is_on("is_raw"):
-        attributes["RawMessageDelivery"] = "true"
-    if dead_letter := form.word("dead_letter"):
-        attributes["RedrivePolicy"] = json.dumps({"deadLetterTargetArn": _build_arn(context, topic, dead_letter)})
-    endpoint, protocol = _read_subscriber(context, topic, form.word("queue"))
-    await _authorize_subscriber(context, topic, protocol, endpoint)
-    if policy := form.word("DeliveryPolicy"):
-        if protocol == SQS:
-            raise BadInput("Only a webhook has a delivery policy.")
-        attributes["DeliveryPolicy"] = policy
-    new = subscriptions.draft(engine, topic, build_caller(context, topic), endpoint, attributes, protocol)
+    new = await _draft(context, form, topic)
     _authorize_queues(context, topic, "Subscribe", new)
     names = filter(None, map(name_of_arn, new.queue_arns)) if form.is_on("is_allowing") else ()
     allowing = [context.queue_named(name, "SetQueueAttributes") for name in names]
     await engine.key_ring.refresh()
     existing = subscriptions.find_same(engine.key_ring, topic, new)
     if existing and not (existing.is_cancelled or allowing or passwords.get(engine.key_ring, existing) is None):
-        raise BadInput(f"This {_name_kind(new)} is subscribed already.")
-    stored = await subscriptions.subscribe(engine, topic, new)
+        raise BadInput(f"This {_name_kind(new)} is subscribed already.", "queue")
+    with blame("queue"):
+        stored = await subscriptions.subscribe(engine, topic, new)
     for queue in allowing:
         await permissions.allow_topic(engine, queue, topic.arn)
     await confirmation.request(engine, topic, stored, context.endpoint)
@@ -121,12 +119,13 @@ async def set_filter(context: RequestContext, form: Form) -> ActionResult:
     """Saves the edits to the filter of the subscription `id`, and to a webhook's delivery policy."""
     topic, subscription = await _find_subscription(context, "SetSubscriptionAttributes")
     _authorize_queues(context, topic, "SetSubscriptionAttributes", subscription)
-    _check_json(form)
     now = {name: text for name, text in write_fields(subscription).items() if name in _FILTER or form.has(name)}
     entered, what = {name: form.word(name) for name in now}, "subscription" if subscription.is_webhook else "filter"
     changes = {name: entered[name] for name in find_edits(read_shown(form, now), entered, now, f"this {what}")}
     if changes.get("FilterPolicy") and not subscription.filter_policy:
         changes["FilterPolicyScope"] = entered["FilterPolicyScope"]
+    with Problems() as problems:
+        _check_attributes(form, problems, topic, subscription, changes)
     await subscriptions.set_attributes(context.console.engine, topic, subscription.id, changes)
     text = f"The {what} was saved." if changes else "Nothing had changed."
     return ActionResult(text, context.links.topic(topic), target=topic.arn)
@@ -137,7 +136,8 @@ async def unsubscribe(context: RequestContext, form: Form) -> ActionResult:
     keeps its attributes."""
     topic, subscription = await _find_subscription(context, "Unsubscribe")
     if not form.is_on("is_giving_up") and await count_undelivered(context, topic, subscription) != 0:
-        raise BadInput("Copies wait for this subscriber. Let it take them first, or tick the box to give them up.")
+        text = "Copies wait for this subscriber. Let it take them first, or tick the box to give them up."
+        raise BadInput(text, "is_giving_up")
     await subscriptions.unsubscribe(context.console.engine, topic, subscription.id)
     text = f"The {_name_kind(subscription)} was unsubscribed."
     return ActionResult(text, context.links.topic(topic), target=topic.arn)
@@ -163,6 +163,31 @@ async def redrive(context: RequestContext, form: Form) -> ActionResult:
     text = " ".join([text, *describe_pauses(context, source, [find_queue(subscription.endpoint)])])
     path = context.links.topic(topic, "kept", id=subscription.id)
     return ActionResult(text, path, target=topic.arn, detail=f"{name_subscription(subscription)}: {sent} sent")
+
+
+async def _draft(context: RequestContext, form: Form, topic: Topic) -> Subscription:
+    """Returns the subscription that the form describes, not stored yet."""
+    attributes = {name: form.word(name) for name in _FILTER if form.word("FilterPolicy")}
+    if form.is_on("is_raw"):
+        attributes["RawMessageDelivery"] = "true"
+    if policy := form.word("DeliveryPolicy"):
+        attributes["DeliveryPolicy"] = policy
+    caller = build_caller(context, topic)
+    blank = Subscription(id="", owner=caller.account, principal=caller.arn, endpoint="")
+    with Problems() as problems:
+        with problems.check("queue"):
+            endpoint, protocol = _read_subscriber(context, topic, form.word("queue"))
+            await _authorize_subscriber(context, topic, protocol, endpoint)
+            blank = subscriptions.draft(context.console.engine, topic, caller, endpoint, {}, protocol)
+            if policy and protocol == SQS:
+                problems.add("DeliveryPolicy", "Only a webhook has a delivery policy.")
+        if name := form.word("dead_letter"):
+            with problems.check("dead_letter"):
+                attributes["RedrivePolicy"] = json.dumps({"deadLetterTargetArn": _build_arn(context, topic, name)})
+        if form.word("FilterPolicyScope") == "MessageBody" and not form.word("FilterPolicy"):
+            problems.add("FilterPolicy", "Enter the filter that is to apply to the body, or choose the attributes.")
+        _check_attributes(form, problems, topic, blank, attributes)
+    return rules.change_subscription(topic, blank, attributes)
 
 
 async def _authorize_subscriber(context: RequestContext, topic: Topic, protocol: str, endpoint: str) -> None:
@@ -194,11 +219,16 @@ def _name_kind(subscription: Subscription) -> str:
     return "queue" if subscription.is_queue else "webhook" if subscription.is_webhook else "address"
 
 
-def _check_json(form: Form) -> None:
-    """Names the position of a mistake in a policy, which the service's errors leave out as AWS's do."""
-    for name in ("FilterPolicy", "DeliveryPolicy"):
-        if form.word(name) and (mistake := find_mistake(form.text(name).rstrip())):
-            raise BadInput(f"{name}: failed to parse JSON: {mistake}.")
+def _check_attributes(
+    form: Form, problems: Problems, topic: Topic, subscription: Subscription, changes: Mapping[str, str]
+) -> None:
+    """Checks the changes field by field. It names the position of a mistake in JSON, which the service's errors leave
+    out as AWS's do."""
+    for field, names in _ATTRIBUTES_OF_FIELD.items():
+        with problems.check(field):
+            if changes.get(field) and (mistake := find_mistake(form.text(field).rstrip())):
+                raise BadInput(f"This is not valid JSON: {mistake}.")
+            rules.change_subscription(topic, subscription, {name: changes[name] for name in names if name in changes})
 
 
 def _build_arn(context: RequestContext, topic: Topic, text: str) -> str:
@@ -206,7 +236,7 @@ def _build_arn(context: RequestContext, topic: Topic, text: str) -> str:
     if text.startswith("arn:"):
         return text
     queue = context.console.engine.registry.get(QueueName(topic.account, text))
-    return queue.arn if queue else f"arn:aws:sqs:{topic.region}:{topic.account}:{text}"
+    return queue.arn if queue else to_arn(text, QueueName(topic.account, text), topic.region)
 
 
 def _authorize_queues(context: RequestContext, topic: Topic, action: str, subscription: Subscription) -> None:

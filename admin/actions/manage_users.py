@@ -1,12 +1,14 @@
 """Users: creates, changes, disables and deletes them. Each change takes effect at once, and ends the user's
 sessions."""
 
+from cqs.auth.passwords import check_password
 from cqs.auth.policy.identity import NO_ACCESS, SHORT_FORMS, compose
 from cqs.model.identity import Role
 
 from ..context import ActionResult, RequestContext
 from ..forms.edits import find_edits, read_edit, read_shown
 from ..forms.parse import BadInput, Form
+from ..forms.problems import Problems, blame
 from ..forms.queue import may_own
 from ..views.users import find_user
 
@@ -16,13 +18,21 @@ _ROLES = tuple(role.value for role in Role)
 async def add(context: RequestContext, form: Form) -> ActionResult:
     """Creates the user that the form describes. Raises BadInput, IdentityError, StoreUnavailable, OutcomeUnknown."""
     account = form.word("account", context.viewer.account)
-    if not may_own(context.viewer, account):
-        raise BadInput("Account: enter the twelve digits of an account that you may manage.")
     name, role = form.word("name"), Role(form.chosen("role", "Role", _ROLES, Role.OPERATOR.value))
     password = form.text("password")
-    _check_first(context, role, account, password)
+    with Problems() as problems:
+        if not may_own(context.viewer, account):
+            problems.add("account", "Account: enter the twelve digits of an account that you may manage.")
+        with problems.check("name"):
+            context.console.accounts.build_user(name, context.viewer.account, role, "")
+        with problems.check("role"):
+            _check_first(context, role, account, password)
+        if password:
+            with problems.check("password"):
+                check_password(password)
     accounts = await context.console.accounts.admit(context.viewer.account)
-    await accounts.add_user(name, account, role, password)
+    with blame("name"):
+        await accounts.add_user(name, account, role, password)
     path = context.links.to("/login") if password and not context.is_locked else context.links.to(f"/users/{name}")
     return ActionResult(f"User {name} was added.", path)
 
@@ -32,10 +42,13 @@ async def set_password(context: RequestContext, form: Form) -> ActionResult:
     person = await find_user(context, context.parts["user"])
     password = form.text("password")
     if not password and not form.is_on("none"):
-        raise BadInput("Enter a password, or tick the box for no password.")
+        raise BadInput("Enter a password, or tick the box for no password.", "password")
+    if password and form.is_on("none"):
+        raise BadInput("Enter a password or tick the box for no password, but not both.", "password")
     _check_first(context, person.user.role, person.user.account, password)
     accounts = await context.console.accounts.admit(context.viewer.account)
-    await accounts.set_password(person.user.name, password)
+    with blame("password"):
+        await accounts.set_password(person.user.name, password)
     outcome = "has a new password" if password else "can no longer log in"
     return _done(context, person.user.name, f"{person.user.name} {outcome}.", is_new_password=bool(password))
 
@@ -48,7 +61,8 @@ async def set_role(context: RequestContext, form: Form) -> ActionResult:
     if read_edit(form, "role", person.user.role.value, "this user") is None:
         return _done(context, person.user.name, "Nothing had changed.")
     accounts = await context.console.accounts.admit(context.viewer.account)
-    await accounts.set_role(person.user.name, role)
+    with blame("role"):
+        await accounts.set_role(person.user.name, role)
     return _done(context, person.user.name, f"{person.user.name} is {role.value.replace('_', ' ')} now.")
 
 
@@ -58,18 +72,20 @@ async def set_policy(context: RequestContext, form: Form) -> ActionResult:
     user = (await find_user(context, context.parts["user"])).user
     names = {name: form.text(name).replace(",", " ").split() for name in SHORT_FORMS}
     document = form.word("policy")
-    policy = compose([document] if document else [], names)
+    with blame("policy"):
+        policy = compose([document] if document else [], names)
     if policy and form.is_on("full_access"):
-        raise BadInput("For full access, empty all fields. Otherwise clear the box.")
+        raise BadInput("For full access, empty all fields. Otherwise clear the box.", "full_access")
     if not (policy or form.is_on("full_access")):
         if not user.policy:
-            raise BadInput("Enter what the user may do.")
+            raise BadInput("Enter what the user may do.", "policy")
         policy = NO_ACCESS
     now = {"policy": user.policy}
     if not find_edits(read_shown(form, now), {"policy": policy}, now, "this user"):
         return _done(context, user.name, "Nothing had changed.")
     accounts = await context.console.accounts.admit(context.viewer.account)
-    await accounts.set_policy(user.name, policy)
+    with blame("policy"):
+        await accounts.set_policy(user.name, policy)
     warning = "".join(f" But {one}." for one in (await accounts.check_policy(policy, user.account))[:1])
     outcome = {"": "full access", NO_ACCESS: "no access"}.get(policy, "a new policy")
     return _done(context, user.name, f"{user.name} has {outcome} now.{warning}")
@@ -90,8 +106,7 @@ async def drop(context: RequestContext, form: Form) -> ActionResult:
     OutcomeUnknown."""
     person = await find_user(context, context.parts["user"])
     name = person.user.name
-    if form.word("typed") != name:
-        raise BadInput(f"Nothing was done: type {name!r} to continue.")
+    form.check_typed(name)
     accounts = await context.console.accounts.admit(context.viewer.account)
     await accounts.drop_user(name)
     return ActionResult(f"User {name} was deleted.", context.links.to("/users"))

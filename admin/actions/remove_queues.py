@@ -39,8 +39,7 @@ async def _each(context: RequestContext, form: Form, verb: str, permission: str,
     names = list(dict.fromkeys(form.all("chosen")))
     if not 1 <= len(names) <= QUEUES_MAX:
         raise BadInput(f"Choose 1 to {QUEUES_MAX} queues.")
-    if form.word("typed") != phrase(verb, names):
-        raise BadInput(f"Nothing was done: type {phrase(verb, names)!r} to continue.")
+    form.check_typed(phrase(verb, names))
     account, engine = form.word("account", context.account), context.console.engine
     only = len(names) == 1 and verb == "purge"
     path = context.links.queue(QueueName(account, names[0])) if only else context.links.to("/queues")

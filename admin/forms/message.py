@@ -12,6 +12,7 @@ import re
 from collections.abc import Sequence
 from io import BytesIO
 from itertools import chain, islice
+from secrets import token_hex
 
 import msgspec
 
@@ -23,11 +24,12 @@ from cqs.model.queue import Settings
 from cqs.service import message_rules
 from cqs.service.message_lines import Line, LineFormat, parse_attribute, parse_lines
 from cqs.service.message_rules import MessageInput
-from cqs.util.plural import plural
+from cqs.util.plural import counted
 from cqs.util.text import read_lines
 
 from ..render.bodies import attribute_text
 from .parse import BadInput, Form
+from .problems import Problems, explain
 from .queue import read_duration
 
 KINDS = ("String", "Number", "Binary")
@@ -39,45 +41,83 @@ LINES_MAX = 1_000
 ATTRIBUTE_ROWS = 3
 FORM_BYTES_MAX = 4_500_000
 """The size limit of the form: a body of the maximum size with every byte escaped, plus some room."""
+_NO_GROUP = "A FIFO message needs a message group. Enter any name: messages of one group stay in order."
 _LINE_END = re.compile(r"\r\n?|\n")
 
 
 class PartlySent(CqsError):
-    """Raised when only some of the lines were sent. `rest` are those that were not sent, or whose outcome is
-    unknown."""
+    """Raised when not all lines were sent. `rest` are those that were not sent, or whose outcome is unknown."""
 
-    def __init__(self, sent: int, rest: Sequence[str], why: CqsError) -> None:
-        were = plural(sent, "was", "were")
-        super().__init__(f"{sent} of {sent + len(rest)} {were} sent, and {were} removed from the lines; then: {why}")
+    def __init__(self, outcome: str, rest: Sequence[str], why: CqsError) -> None:
+        super().__init__(f"{outcome} The form now holds only the {counted(len(rest), 'other line')}. {why}")
         self.rest = tuple(rest)
 
 
-def read_draft(form: Form, settings: Settings) -> MessageInput:
-    """Reads and validates the message of the form. Raises BadInput, and what the API would raise for it."""
-    delay = form.word("delay")
-    draft = MessageInput(
-        body=form.text("body"),
-        attributes=read_attributes(form),
-        delay_ms=read_duration(delay, "Delay", 0, limits.DELAY_S_MAX) if delay else None,
-        trace_header=form.word("trace_header") or None,
-        group=form.word("group") or None,
-        dedup_id=form.word("dedup_id") or None,
-    )
-    message_rules.check(draft, settings)
-    return draft
+def read_draft(form: Form, problems: Problems, settings: Settings) -> MessageInput:
+    """Reads the message of the form, and adds to `problems` what a queue with these settings would refuse."""
+    delay_ms, attributes = None, read_attributes(form, problems)
+    with problems.check("delay"):
+        delay_ms = read_duration(form.word("delay"), "Delay", 0, limits.DELAY_S_MAX) if form.word("delay") else None
+    if delay_ms and settings.is_fifo:
+        problems.add("delay", "A FIFO queue has one delay for all messages. Empty this field.")
+    if trace_header := form.word("trace_header"):
+        with problems.check("trace_header"):
+            message_rules.check(MessageInput("-", trace_header=trace_header), Settings())
+    with problems.check("body"):
+        if not form.text("body"):
+            raise BadInput("Enter the body of the message.")
+        content = MessageInput(form.text("body"), attributes)
+        message_rules.check_copy(content, Settings(message_size_max=settings.message_size_max))
+    group, dedup_id = read_ids(form, problems, is_fifo=settings.is_fifo)
+    return MessageInput(form.text("body"), attributes, delay_ms, trace_header or None, group, dedup_id)
 
 
-def read_attributes(form: Form) -> tuple[Attribute, ...]:
-    """Reads the attributes from the form's rows of name, type and value; rows without a name are skipped. Raises
-    BadInput, InvalidParameterValue."""
+def read_ids(form: Form, problems: Problems, *, is_fifo: bool) -> tuple[str | None, str | None]:
+    """Reads the message group and the deduplication id, for a queue or a topic."""
+    group, dedup_id = _read_id(form, problems, "group"), _read_id(form, problems, "dedup_id")
+    if is_fifo and group is None:
+        problems.add("group", _NO_GROUP)
+    if dedup_id and not is_fifo:
+        problems.add("dedup_id", "Only FIFO messages have a deduplication id. Empty this field.")
+    return group, dedup_id
+
+
+def _read_id(form: Form, problems: Problems, field: str) -> str | None:
+    text = form.word(field)
+    if text and not limits.GROUP_OR_DEDUP_ID.fullmatch(text):
+        what = "A deduplication id" if field == "dedup_id" else "A message group"
+        problems.add(field, f"{what} has up to 128 ASCII letters, digits and punctuation marks, and no space.")
+    return text or None
+
+
+def add_dedup_id(message: MessageInput, settings: Settings) -> MessageInput:
+    """Returns the message with a new deduplication id, if it has none and its queue needs one."""
+    is_needed = settings.is_fifo and not settings.is_content_dedup and message.dedup_id is None
+    return msgspec.structs.replace(message, dedup_id=make_dedup_id()) if is_needed else message
+
+
+def make_dedup_id() -> str:
+    return f"console-{token_hex(8)}"
+
+
+def read_attributes(form: Form, problems: Problems) -> tuple[Attribute, ...]:
+    """Reads the attributes from the form's rows of name, type and value, and skips empty rows. A wrong row is left out,
+    and added to `problems` as the field `attribute-N`, counted from 1."""
     names, kinds, values = form.all("attribute_name"), form.all("attribute_type"), form.all("attribute_value")
     if not len(names) == len(kinds) == len(values):
         raise BadInput("Attributes: each needs a name, a type and a value.")
-    rows = zip(names, kinds, values, strict=True)
-    found = [parse_attribute(name.strip(), kind.strip(), value) for name, kind, value in rows if name.strip()]
-    if len({one.name for one in found}) < len(found):
-        raise BadInput("Attributes: a name is given twice.")
-    return tuple(found)
+    found: dict[str, Attribute] = {}
+    for number, (typed, kind, value) in enumerate(zip(names, kinds, values, strict=True), 1):
+        with problems.check(f"attribute-{number}"):
+            if name := typed.strip():
+                if name in found:
+                    raise BadInput(f"Attributes: the name {name!r} is given twice.")
+                attribute = parse_attribute(name, kind.strip(), value)
+                message_rules.check_attribute(attribute)
+                found[name] = attribute
+            elif value:
+                raise BadInput("This attribute needs a name. Enter one, or empty its value.")
+    return tuple(found.values())
 
 
 def write_attributes(message: Message | None) -> list[tuple[str, str, str]]:
@@ -97,19 +137,34 @@ def typed_attributes(form: Form) -> list[tuple[str, str, str]]:
 
 
 def read_many(form: Form, settings: Settings) -> list[Line]:
-    """Reads one message per line, in the chosen format. Raises BadInput, InvalidParameterValue, UnreadableText, which
-    name the line."""
+    """Reads one message per line, in the chosen format. A line without a group gets that of the form. Raises BadInput,
+    which names the first wrong line."""
     line_format = LineFormat(form.chosen("format", "Each line is", tuple(LineFormat), LineFormat.TEXT))
-    texts = read_lines(BytesIO(form.text("lines").encode()), "The lines")
-    lines = list(islice(parse_lines(texts, line_format), LINES_MAX + 1))
-    if not 1 <= len(lines) <= LINES_MAX:
-        raise BadInput(f"1 to {LINES_MAX:,} lines are needed, one message per line.")
+    with Problems() as problems:
+        group = _read_id(form, problems, "lines_group")
+        with problems.check("lines"):
+            texts = read_lines(BytesIO(form.text("lines").encode()), "The lines")
+            lines = [_complete(one, group, settings) for one in islice(parse_lines(texts, line_format), LINES_MAX + 1)]
+            if not 1 <= len(lines) <= LINES_MAX:
+                raise BadInput(f"1 to {LINES_MAX:,} lines are needed, one message per line.")
+            if settings.is_fifo and any(line.message.group is None for line in lines):
+                problems.add("lines_group", _NO_GROUP)
+            if "lines_group" not in problems:
+                _check_lines(lines, settings)
+    return lines
+
+
+def _complete(line: Line, group: str | None, settings: Settings) -> Line:
+    message = msgspec.structs.replace(line.message, group=group) if line.message.group is None else line.message
+    return line._replace(message=add_dedup_id(message, settings))
+
+
+def _check_lines(lines: Sequence[Line], settings: Settings) -> None:
     for line in lines:
         try:
             message_rules.check(line.message, settings)
         except SqsError as error:
-            raise BadInput(f"Line {line.number}: {error}") from error
-    return lines
+            raise BadInput(f"Line {line.number}: {explain(error, is_named=True)}") from error
 
 
 def restore_unedited(draft: MessageInput, original: Message) -> MessageInput:

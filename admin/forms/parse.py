@@ -1,10 +1,10 @@
 """Parses untrusted form bodies: UTF-8 only, with limits on the number of bytes and of fields.
 
-An invalid value raises `BadInput`, which names the field by its label on the page; the page shows the error beside the
-form, which keeps everything that was entered.
+An invalid value raises `BadInput`, which names the field. The page shows the error beside that field, and keeps
+everything that was entered. `problems.py` collects the errors of several fields.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Protocol
 from urllib.parse import parse_qsl
 
@@ -16,10 +16,22 @@ from cqs.errors import CqsError
 FIELDS_MAX = 2_500
 SMALL_BYTES_MAX = 256_000
 _DIGITS_MAX = 15
+_SHORT_MAX = 300
 
 
 class BadInput(CqsError):
-    """Raised when a form's value is invalid. The text says which and why."""
+    """Raised when a form's value is invalid. The text says which and why. `problems` has the text by the name of its
+    field, where "" stands for the form as a whole."""
+
+    def __init__(self, text: str, field: str = "") -> None:
+        super().__init__(text)
+        self.problems = {field: text}
+
+    @staticmethod
+    def of_fields(problems: Mapping[str, str]) -> BadInput:
+        error = BadInput(" ".join(problems.values()))
+        error.problems = dict(problems)
+        return error
 
 
 class TooLarge(CqsError):
@@ -63,15 +75,32 @@ class Form:
             return default
         digits = convert_number(text, unit)
         if not (digits.isascii() and digits.isdigit() and len(digits) <= _DIGITS_MAX and low <= int(digits) <= high):
-            raise BadInput(f"{label}: a whole number from {low:,} to {high:,} is needed.")
+            raise BadInput(f"{label}: a whole number from {low:,} to {high:,} is needed.", name)
         return int(digits)
 
     def chosen(self, name: str, label: str, choices: tuple[str, ...], default: str = "") -> str:
         """Reads the field as one of the choices. Raises BadInput."""
         text = self.word(name, default)
         if text not in choices:
-            raise BadInput(f"{label}: it must be one of {', '.join(choices)}.")
+            raise BadInput(f"{label}: it must be one of {', '.join(choices)}.", name)
         return text
+
+    def check_typed(self, phrase: str) -> None:
+        """Raises BadInput unless the user has confirmed by typing the phrase."""
+        if self.word("typed") != phrase:
+            raise BadInput(f"Nothing was done: type {phrase[:200]!r} to continue.", "typed")
+
+    def replace(self, values: Mapping[str, str]) -> Form:
+        """Returns the form with these values in place of its own."""
+        return Form([*(pair for pair in self._pairs if pair[0] not in values), *values.items()])
+
+    def list_short(self) -> dict[str, str]:
+        """Returns the values that are short enough for a cookie, except passwords and the fields of `ui.hidden`."""
+        return {
+            name: value
+            for name, value in self._last.items()
+            if 0 < len(value) <= _SHORT_MAX and name not in ("csrf", "back") and "password" not in name
+        }
 
 
 class Upload(Protocol):

@@ -17,11 +17,13 @@ from cqs.model import limits
 from cqs.model.options.kinds import SECONDS, SWITCH, duration
 from cqs.model.options.table import ATTRIBUTES, BY_FIELD, QueueAttribute
 from cqs.model.queue import Queue, QueueName, Redrive, RedriveAllow, RedrivePermission, Settings
+from cqs.service import queue_rules, queues
 from cqs.service.encryption import report_settings
-from cqs.service.engine import Tuning
+from cqs.service.engine import Engine, Tuning
 
 from ..security.roles import Viewer
 from .parse import BadInput, Form
+from .problems import Problems
 
 PERMISSIONS = (
     ("", "Not set: any queue"),
@@ -62,26 +64,68 @@ def write_settings(settings: Settings, owner: Queue | None = None) -> dict[str, 
 
 
 def read_settings(
-    form: Form, owner: QueueName, region: str, *, is_fifo: bool, only: Collection[str] | None = None
+    form: Form, problems: Problems, owner: QueueName, region: str, *, is_fifo: bool, only: Collection[str] | None = None
 ) -> dict[str, object]:
-    """Returns the fields of Settings that the form sets, or that depend on its fields named in `only`. Raises BadInput,
-    InvalidAttributeValue (the policy)."""
+    """Returns the fields of Settings that the form sets, or that depend on its fields named in `only`. What is wrong is
+    left out and added to `problems`, and so is a value that would have no effect."""
 
     def is_read(*names: str) -> bool:
         return only is None or any(name in only for name in names)
 
-    changes = {one.field: _read(form, one) for one in PLAIN if one.suits(is_fifo=is_fifo) and is_read(one.field)}
+    changes: dict[str, object] = {}
+    for one in PLAIN:
+        if one.suits(is_fifo=is_fifo) and is_read(one.field):
+            with problems.check(one.field):
+                changes[one.field] = _read(form, one)
     if is_read("dead_letter", "receive_count_max"):
-        changes["redrive"] = read_redrive(form, owner, region)
+        with problems.check():
+            changes["redrive"] = read_redrive(form, owner, region)
     if is_read("redrive_allow", "allowed_sources"):
-        changes["redrive_allow"] = read_allow(form, owner, region)
+        with problems.check("allowed_sources"):
+            changes["redrive_allow"] = read_allow(form, owner, region)
     if is_read("encryption", "kms_key_id", "kms_reuse_s"):
-        changes |= {field: value for field, value in _encryption(form).items() if is_read("encryption", field)}
+        with problems.check():
+            changes |= {field: value for field, value in _encryption(form).items() if is_read("encryption", field)}
     if is_read("policy"):
-        changes["policy"] = policy = form.word("policy")
-        if policy:
-            parser.read(policy)
+        with problems.check("policy"):
+            if policy := form.word("policy"):
+                parser.read(policy)
+            changes["policy"] = policy
+    defaults = write_settings(Settings())
+    for name, text in _list_idle(form, is_fifo=is_fifo).items():
+        if is_read(name) and form.word(name) not in ("", defaults[name]):
+            problems.add(name, text)
     return changes
+
+
+def _list_idle(form: Form, *, is_fifo: bool) -> dict[str, str]:
+    """Returns the fields that have no effect with the form's other values, and a sentence that says why."""
+    idle = {
+        one.field: f"{one.label}: only a FIFO queue has this setting."
+        for one in PLAIN
+        if not one.suits(is_fifo=is_fifo)
+    }
+    if not form.word("dead_letter"):
+        idle["receive_count_max"] = "Maximum receives needs a dead-letter queue. Name one, or empty this field."
+    if form.word("redrive_allow") != RedrivePermission.BY_QUEUE:
+        idle["allowed_sources"] = (
+            "These queues count only if Allowed is “Only these queues”. Choose that, or remove them."
+        )
+    if form.word("encryption") != "kms":
+        idle["kms_key_id"] = "A key id counts only if the kind is “A KMS key”. Choose that, or empty this field."
+        idle["kms_reuse_s"] = "A reuse period counts only if the kind is “A KMS key”. Choose that, or empty this field."
+    return idle
+
+
+async def check_settings(
+    engine: Engine, problems: Problems, owner: QueueName, region: str, settings: Settings, changed: Collection[str]
+) -> None:
+    """Adds to `problems` where the changed settings do not fit the others, or the dead-letter queue."""
+    with problems.check("throughput_limit"):
+        queue_rules.check_throughput(settings)
+    if "redrive" in changed:
+        with problems.check("dead_letter"):
+            await queues.check_dead_letter_queue(engine, owner, region, settings)
 
 
 def write_editable(tuning: Tuning, queue: Queue) -> dict[str, str]:
@@ -93,8 +137,7 @@ def write_editable(tuning: Tuning, queue: Queue) -> dict[str, str]:
 def write_redrive(redrive: Redrive | None, owner: Queue | None) -> dict[str, str]:
     """Returns the fields `dead_letter` (a name) and `receive_count_max`."""
     name = _write_arn(redrive.target_arn, owner) if redrive is not None else ""
-    count = redrive.receive_count_max if redrive is not None else limits.REDRIVE_COUNT_DEFAULT
-    return {"dead_letter": name, "receive_count_max": str(count)}
+    return {"dead_letter": name, "receive_count_max": str(redrive.receive_count_max) if redrive is not None else ""}
 
 
 def read_redrive(form: Form, owner: QueueName, region: str) -> Redrive | None:
@@ -103,8 +146,11 @@ def read_redrive(form: Form, owner: QueueName, region: str) -> Redrive | None:
     if not name:
         return None
     low, high = limits.REDRIVE_COUNT_MIN, limits.REDRIVE_COUNT_MAX
-    count = form.number("receive_count_max", "Maximum receives", low, high)
-    return Redrive(to_arn(name, owner, region), count)
+    with Problems() as problems:
+        with problems.check("dead_letter"):
+            arn = to_arn(name, owner, region)
+        count = form.number("receive_count_max", "Maximum receives", low, high, limits.REDRIVE_COUNT_DEFAULT)
+    return Redrive(arn, count)
 
 
 def write_allow(allow: RedriveAllow | None, owner: Queue | None) -> dict[str, str]:
@@ -224,9 +270,11 @@ def _shown(seconds: int) -> str:
 def _encryption(form: Form) -> dict[str, object]:
     kind = form.chosen("encryption", "Encryption", tuple(key for key, _ in ENCRYPTIONS), "managed")
     key_id = form.word("kms_key_id")
-    if kind == "kms" and not BY_FIELD["kms_key_id"].kind.read(key_id):
-        raise BadInput("Encryption: enter the ID of the KMS key.")
     if kind != "kms":
         return {"kms_key_id": "", "is_sse_managed": kind == "managed"}
-    reuse_s = _read(form, BY_FIELD["kms_reuse_s"], "300")
+    with Problems() as problems:
+        if not BY_FIELD["kms_key_id"].kind.read(key_id):
+            problems.add("kms_key_id", "Encryption: enter the ID of the KMS key.")
+        with problems.check("kms_reuse_s"):
+            reuse_s = _read(form, BY_FIELD["kms_reuse_s"], "300")
     return {"kms_key_id": key_id, "is_sse_managed": False, "kms_reuse_s": reuse_s}

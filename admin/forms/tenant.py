@@ -13,7 +13,9 @@ from cqs.model.options.table import QUOTA_MAX
 from cqs.model.pool import WEIGHT_MAX, Pool, Selection, TenantLimits, tenant_of
 
 from ..context import RequestContext
+from ..render.refusal import Refusal
 from .parse import Form
+from .problems import Problems
 
 UNGROUPED = "(no group)"
 """Stands for the empty name. No group can be called so, as it has a space."""
@@ -43,9 +45,19 @@ def write_limits(pool: Pool, tenant: str) -> dict[str, str]:
 
 def read_limits(form: Form, fields: Iterable[str]) -> dict[str, int | None]:
     """Reads these fields of TenantLimits, with None for one that was left empty. Raises BadInput."""
-    return {
-        field: form.number(field, field.capitalize(), *_RANGES[field]) if form.word(field) else None for field in fields
-    }
+    edits: dict[str, int | None] = {}
+    with Problems() as problems:
+        for field in fields:
+            with problems.check():
+                edits[field] = form.number(field, field.capitalize(), *_RANGES[field]) if form.word(field) else None
+    return edits
+
+
+def refuse_prefix(prefix: str) -> Refusal | None:
+    """Returns why no tenant or zone can begin with the text of the search, or None if one can."""
+    if not prefix or limits.GROUP_OR_DEDUP_ID.fullmatch(prefix):
+        return None
+    return Refusal({"prefix": "No name begins like this: a name has up to 128 ASCII characters, and no space."})
 
 
 def _read_name(context: RequestContext, kind: str) -> str:

@@ -21,6 +21,7 @@ from cqs.telemetry.audit.timeline import format_found, format_period
 from .bodies import preview
 from .envelopes import read_envelope, unwrap
 from .formats import FILTERS
+from .refusal import get_refusal
 from .sparkline import sparkline
 
 TEMPLATES = Path(__file__).parents[1] / "templates"
@@ -72,7 +73,7 @@ class Templates:
         )
         self._environment.filters.update(FILTERS)
         self._environment.globals.update(preview=preview, read_envelope=read_envelope, unwrap=unwrap)
-        self._environment.globals["sparkline"] = sparkline
+        self._environment.globals.update(sparkline=sparkline, refusal=get_refusal)
         self._environment.globals.update(format_period=format_period, format_found=format_found, name_kind=name_kind)
         self._environment.globals["describe_unused_tags"] = describe_unused_tags
         for name in ("icons", "ui", "events", "pool_parts", "topic_parts"):

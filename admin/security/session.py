@@ -65,6 +65,10 @@ class Flash(msgspec.Struct, frozen=True):
     at_ms: int = 0
     sid: str = ""
     """When it was created, and in which session."""
+    is_warning: bool = False
+    problems: dict[str, str] = {}
+    typed: dict[str, str] = {}
+    """The errors and the values of a refused form, by field. They are left out if the cookie has no room."""
 
 
 class Sessions:
@@ -117,7 +121,8 @@ class Sessions:
         flash = msgspec.structs.replace(flash, at_ms=self._clock.now_ms(), sid=session.sid)
         cookie = _encrypt(self._cipher, flash, FLASH_COOKIE)
         while len(cookie) > COOKIE_LENGTH_MAX:
-            flash = msgspec.structs.replace(flash, text=flash.text[: len(flash.text) // 2] + "…")
+            text = flash.text if flash.problems or flash.typed else flash.text[: len(flash.text) // 2] + "…"
+            flash = msgspec.structs.replace(flash, text=text, problems={}, typed={})
             cookie = _encrypt(self._cipher, flash, FLASH_COOKIE)
         return cookie
 

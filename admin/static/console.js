@@ -200,6 +200,9 @@
     all("input[data-typed]").forEach(input => input.dispatchEvent(new Event("input", { bubbles: true })));
     select();
   };
+  // A refused form is the answer to a POST. A reload must show the present state, and not send the form again.
+  const address = one("[data-address]")?.dataset.address;
+  if (address) history.replaceState(null, "", address);
   // A page that comes back as it was left: its forms can be sent again.
   addEventListener("pageshow", event => {
     if (event.persisted) { left = -Infinity; all("form").forEach(form => wait.delete(form)); all("button:disabled").forEach(button => { button.disabled = false; }); }

@@ -29,7 +29,7 @@
 
   // Templates of messages: a form's fields by name, put back as they were.
   const form = document.querySelector("form[data-templates]"), shelf = document.querySelector("[data-shelf]");
-  const addRow = list => { const row = list.lastElementChild.cloneNode(true); row.querySelectorAll("input, textarea").forEach(input => { input.value = input.name === "attribute_type" ? "String" : ""; }); list.append(row); return row; };
+  const addRow = list => { const row = list.lastElementChild.cloneNode(true); row.querySelector(".field-error")?.remove(); row.querySelectorAll("input, textarea").forEach(input => { ["aria-invalid", "aria-describedby", "autofocus"].forEach(name => input.removeAttribute(name)); input.value = input.name === "attribute_type" ? "String" : ""; }); list.append(row); return row; };
   document.addEventListener("click", event => {
     const button = event.target.closest("[data-add-row]");
     if (button) addRow(document.querySelector(button.dataset.addRow)).querySelector("input").focus();

@@ -18,12 +18,13 @@ NAMES_MAX = 500
 
 async def show(context: RequestContext) -> web.StreamResponse:
     context.viewer.check("CreateQueue")
-    return _page(context, _write_defaults(context), name=context.query("name"), tags="")
+    return _page(context, _write_defaults(context) | {"account": context.account}, name=context.query("name"), tags="")
 
 
 async def retry(context: RequestContext, form: Form, error: CqsError) -> web.StreamResponse:
     """Shows the form again, as it was entered."""
     values = {field: form.text(field) for field in _write_defaults(context)}
+    values["account"] = form.text("account", context.account)
     return _page(context, values, name=form.text("name"), tags=form.text("tags"), error=str(error), status=422)
 
 

@@ -7,7 +7,8 @@ from aiohttp import web
 
 from cqs.errors import CqsError, ResourceNotFound
 from cqs.model import limits
-from cqs.model.queue import Queue, QueueName
+from cqs.model.dead_letter_reason import is_added
+from cqs.model.queue import Queue, QueueName, name_of_arn
 from cqs.service.peek import find
 
 from ..context import RequestContext
@@ -28,6 +29,7 @@ class Fields(msgspec.Struct, frozen=True, kw_only=True):
     trace_header: str = ""
     lines: str = ""
     line_format: str = ""
+    lines_group: str = ""
     target: str = ""
     is_original_deleted: bool = True
 
@@ -39,18 +41,22 @@ async def show(context: RequestContext) -> web.StreamResponse:
 
 
 async def edit(context: RequestContext) -> web.StreamResponse:
-    """Shows the form, filled with an existing message."""
+    """Shows the form, filled with an existing message. A dead letter goes to its source and stays, since the copy has
+    neither its source nor its failure."""
     queue = context.queue("ResendMessage")
     context.queue("GetMessage")
     message = (await find(context.console.engine, queue, context.parts["message"][:200])).message
     is_copy = context.query("copy") == "1"
-    target = "" if is_copy else context.query("to") or queue.name
+    is_dead = message.source_arn not in (None, "", queue.arn) or any(map(is_added, message.attributes))
+    source = name_of_arn(message.source_arn or "")
+    home = source.name if source is not None and source.account == queue.account else ""
+    target = "" if is_copy else context.query("to") or (home if is_dead else queue.name)
     fields = Fields(
         body=message.body,
         attributes=write_attributes(message),
         group=message.group or "",
         target=target,
-        is_original_deleted=not is_copy,
+        is_original_deleted=not (is_copy or is_dead),
     )
     return _page(context, queue, fields, original=context.parts["message"])
 
@@ -69,6 +75,7 @@ async def retry(context: RequestContext, form: Form, error: CqsError) -> web.Str
         trace_header=form.text("trace_header"),
         lines=rest,
         line_format=form.text("format"),
+        lines_group=form.text("lines_group"),
         target=form.text("target", queue.name),
         is_original_deleted=form.is_on("is_original_deleted"),
     )
@@ -76,17 +83,18 @@ async def retry(context: RequestContext, form: Form, error: CqsError) -> web.Str
     if original and isinstance(error, ResourceNotFound):
         original, problem = "", f"{error} What you typed can be sent as a new message."
         queue = context.queue_named(QueueName(queue.account, fields.target or queue.name), "SendMessage")
-    return _page(context, queue, fields, original=original, error=problem, status=422)
+    heading = "Not all were sent." if isinstance(error, PartlySent) else "Not done."
+    return _page(context, queue, fields, original=original, error=problem, heading=heading)
 
 
 def _page(
-    context: RequestContext, queue: Queue, fields: Fields, *, original: str = "", error: str = "", status: int = 200
+    context: RequestContext, queue: Queue, fields: Fields, *, original: str = "", error: str = "", heading: str = ""
 ) -> web.StreamResponse:
     """Renders the form. `original` is the ID of the message being edited, or "" for a new one."""
     names = [one.name for one in context.console.engine.registry.page(queue.account, "", "", NAMES_MAX)]
     return context.page(
         "send.html",
-        status=status,
+        status=422 if error else 200,
         queue=queue,
         tab="messages",
         fields=fields,
@@ -95,6 +103,7 @@ def _page(
         names=names,
         line_formats=LINE_FORMATS,
         error=error,
+        error_heading=heading,
         size_max=queue.settings.message_size_max,
         delay_max=limits.DELAY_S_MAX,
         lines_max=LINES_MAX,

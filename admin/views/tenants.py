@@ -8,6 +8,7 @@ result.
 """
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 from aiohttp import web
 
@@ -20,7 +21,7 @@ from cqs.service.pools import zones
 from ..context import RequestContext
 from ..forms.edits import keep_shown, write_shown
 from ..forms.parse import Form
-from ..forms.tenant import UNGROUPED, read_selection, read_tenant, write_limits
+from ..forms.tenant import UNGROUPED, read_selection, read_tenant, refuse_prefix, write_limits
 from ..queries.backlogs import RANKED_MAX, find_backlog, name_of, rank_tenants
 from ..queries.home import read_home_status
 from ..render.paging import paged
@@ -38,11 +39,17 @@ async def show_all(context: RequestContext) -> web.StreamResponse:
     if queue.pool is None:
         return _not_a_pool(context, queue)
     prefix = context.query("prefix").strip()
-    if "/" in prefix:
+    if prefix == UNGROUPED:
+        return redirect(context.links.queue(queue, "tenant"))
+    refusal = refuse_prefix(prefix)
+    if "/" in prefix and refusal is None:
         return redirect(context.links.queue(queue, "tenant", tenant=tenant_of(prefix), prefix=prefix))
     engine, after = context.console.engine, _read_after(context)
     rows: Sequence[Backlog]
-    if after or context.query("sort") == "name":
+    if refusal is not None:
+        context = replace(context, refusal=refusal)
+        rows, has_more, pages, counted_ms = [], False, None, engine.clock.now_ms()
+    elif after or context.query("sort") == "name":
         rows, has_more = await zones.list_tenants(engine, queue, prefix, after, PER_PAGE)
         pages, counted_ms = None, engine.clock.now_ms()
     else:
@@ -98,8 +105,12 @@ async def _tenant_page(context: RequestContext, refused: Form | None = None, err
     prefix = context.query("prefix").strip()
     if prefix and not prefix.startswith(f"{tenant}/"):
         prefix = f"{tenant}/{prefix}"
-    selection = Selection(tenant=tenant, prefix=prefix)
-    rows, has_more = await zones.list_zones(engine, queue, selection, _read_after(context), PER_PAGE)
+    rows: Sequence[Backlog]
+    if refusal := refuse_prefix(prefix):
+        context, selection, rows, has_more = replace(context, refusal=refusal), Selection(tenant=tenant), [], False
+    else:
+        selection = Selection(tenant=tenant, prefix=prefix)
+        rows, has_more = await zones.list_zones(engine, queue, selection, _read_after(context), PER_PAGE)
     values = write_limits(queue.pool, tenant)
     return context.page(
         "tenant.html",

@@ -9,7 +9,7 @@ from aiohttp import web
 
 from cqs.errors import CqsError
 from cqs.model import ids
-from cqs.model.topic import Published, Subscription, Topic, TopicName, mask_password
+from cqs.model.topic import Subscription, Topic, TopicName, mask_password
 from cqs.service.topics import topics
 from cqs.service.webhooks import policy
 
@@ -114,12 +114,12 @@ async def show_publish(
     form: Form = _EMPTY,
     error: CqsError | None = None,
     *,
-    published: Published | None = None,
     matches: Sequence[Subscription] | None = None,
 ) -> web.StreamResponse:
     """Shows the form as it was entered; beside it, what became of the message, or whom it would reach."""
     topic = (await find_topic(context, *READING)).topic
-    values = {"published": published, "matches": matches, "reported_max": REPORTED_MAX}
+    copies = context.console.published_copies.get((topic.uid, context.query("published")), [])
+    values = {"copies": copies, "matches": matches, "reported_max": REPORTED_MAX}
     return _page(context, "publish.html", form, error, topic, attributes=typed_attributes(form), kinds=KINDS, **values)
 
 

@@ -56,6 +56,7 @@ async def render_user(
     """Renders the page of one user; with the secret of a key that was just created. Raises NoSuchIdentity when the
     viewer may not see the user."""
     person = await find_user(context, name)
+    entered = form or Form([])
     policy, form = person.user.policy, form if form and form.has("policy") else Form([])
     return context.page(
         "user.html",
@@ -65,6 +66,7 @@ async def render_user(
         shown_policy=write_shown({"policy": policy}) | keep_shown(form),
         policy=form.text("policy", json.dumps(json.loads(policy), indent=2) if policy else ""),
         short_forms=[(name, text.replace("`", ""), form.text(name)) for name, text in SHORT_FORMS.items()],
+        entered=entered,
         roles=ROLES,
         new_key=context.flash if context.flash is not None and context.flash.secret else None,
         error=error,

@@ -25,12 +25,8 @@ class Passwords:
         self._dummy_hash = ""
 
     async def hash(self, password: str) -> str:
-        """Returns the hash to store. Raises IdentityError if the password is too short, too long, or not valid
-        Unicode."""
-        if not is_unicode(password):
-            raise IdentityError("A password must be valid UTF-8.")
-        if not PASSWORD_LENGTH_MIN <= len(password) <= PASSWORD_LENGTH_MAX:
-            raise IdentityError(f"A password must have {PASSWORD_LENGTH_MIN} to {PASSWORD_LENGTH_MAX} characters.")
+        """Returns the hash to store. Raises as `check_password`."""
+        check_password(password)
         async with self._semaphore:
             return await asyncio.to_thread(self._hasher.hash, password)
 
@@ -54,6 +50,14 @@ class Passwords:
             return self._hasher.verify(stored, password)
         except VerificationError, InvalidHashError:
             return False
+
+
+def check_password(password: str) -> None:
+    """Raises IdentityError if the password is too short, too long, or not valid Unicode."""
+    if not is_unicode(password):
+        raise IdentityError("A password must be valid UTF-8.")
+    if not PASSWORD_LENGTH_MIN <= len(password) <= PASSWORD_LENGTH_MAX:
+        raise IdentityError(f"A password must have {PASSWORD_LENGTH_MIN} to {PASSWORD_LENGTH_MAX} characters.")
 
 
 def is_unicode(text: str) -> bool:

@@ -83,9 +83,8 @@ async def create(
         return await _adopt(engine, existing, changes)
     settings = msgspec.structs.replace(Settings(), **implied)
     queue_rules.check_throughput(settings)
-    await _load_dead_letter_queue(engine, settings)
     region = client_region if client_region and not engine.tuning.is_region_fixed else engine.tuning.region
-    _check_redrive(engine, key, region, settings)
+    await check_dead_letter_queue(engine, key, region, settings)
     await _check_wait(engine, key)
     engine.cluster.membership.check()
     queue = await queue_update.derive(engine, None, _new_queue(engine, key, region, settings, tags))
@@ -95,6 +94,13 @@ async def create(
         await engine.coherence.registry_sync.retire_deleted(created, dropped_ms)
     log_unused_tags(engine, created, tags)
     return created if created.uid == queue.uid else await _adopt(engine, created, changes)
+
+
+async def check_dead_letter_queue(engine: Engine, key: QueueName, region: str, settings: Settings) -> None:
+    """Checks that the queue of this name may use the dead-letter queue in these settings. Raises as
+    `queue_rules.check_redrive`, and StoreUnavailable."""
+    await _load_dead_letter_queue(engine, settings)
+    _check_redrive(engine, key, region, settings)
 
 
 async def change_settings(

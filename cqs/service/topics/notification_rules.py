@@ -13,7 +13,7 @@ from cqs.model.message import Attribute
 from cqs.model.topic import SQS, WEBHOOK_PROTOCOLS, Notification, Topic
 from cqs.service import message_rules
 
-_SUBJECT = re.compile(rf"[^\x00-\x1f\x7f-\x9f]{{1,{limits.SUBJECT_MAX}}}")
+SUBJECT = re.compile(rf"[^\x00-\x1f\x7f-\x9f]{{1,{limits.SUBJECT_MAX}}}")
 _NOT_IN_NAME = re.compile(r"[^\w.-]")
 
 
@@ -37,7 +37,7 @@ def measure(notification: Notification) -> int:
 def _check(topic: Topic, given: Notification) -> Notification:
     if not given.message:
         raise InvalidParameter("Empty message")
-    if given.subject is not None and not _SUBJECT.fullmatch(given.subject):
+    if given.subject is not None and not SUBJECT.fullmatch(given.subject):
         raise InvalidParameter("Subject")
     for attribute in given.attributes:
         _check_attribute(attribute)
