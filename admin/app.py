@@ -39,6 +39,7 @@ from .console import CONSOLE, Console
 from .context import ActionResult, RequestContext
 from .forms.edits import Conflict
 from .forms.parse import BadInput, Form, Receive, TooLarge, read_form
+from .forms.problems import reword
 from .render.links import PREFIX
 from .render.refusal import Refusal
 from .routes import ROUTES, Action, Page
@@ -214,7 +215,7 @@ async def _refuse(context: RequestContext, route: Action, form: Form, error: Cqs
     if route.retry is not None:
         refusal = Refusal(problems, address=responses.read_back_path(context, form))
         form = form.replace(error.fields) if isinstance(error, Conflict) else form
-        return await route.retry(replace(context, refusal=refusal), form, error)
+        return await route.retry(replace(context, refusal=refusal), form, reword(error))
     if context.is_logged_in or isinstance(error, BadInput):
         return responses.back(context, form, str(error), problems)
     return responses.back(context, form, describe_failure(context.console, context.request, error))

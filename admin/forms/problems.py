@@ -77,14 +77,20 @@ class Problems:
 def blame(field: str, *kinds: type[errors.CqsError]) -> Iterator[None]:
     """Turns an error about input, or only one of the given kinds, into BadInput for this field. An error that names its
     own field keeps it."""
+    blamed = kinds or _OF_INPUT
     try:
         yield
     except BadInput as error:
         if "" in error.problems and not kinds:
             error.problems.setdefault(field, error.problems.pop(""))
         raise
-    except kinds or _OF_INPUT as error:
+    except blamed as error:
         raise BadInput(explain(error), field) from error
+
+
+def reword(error: errors.CqsError) -> errors.CqsError:
+    """Returns an error that was blamed on no field, in plain words if it has the API's wording."""
+    return BadInput(explain(error, is_named=True)) if _API_WORDING.match(str(error)) else error
 
 
 def explain(error: errors.CqsError, *, is_named: bool = False) -> str:

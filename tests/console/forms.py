@@ -10,7 +10,15 @@ _FIELD = re.compile(r'<(input|textarea|select)([^>]* name="([^"]+)"[^>]*)>(?:(.*
 
 def read_fields(page: Seen, action: str) -> dict[str, list[str]]:
     """What a browser would send for the untouched form."""
-    form = page.text.partition(f'action="/ADMIN{action}"')[2].partition("</form>")[0]
+    return _read(page.text.partition(f'action="/ADMIN{action}"')[2].partition("</form>")[0])
+
+
+def read_all_fields(page: Seen) -> dict[str, list[str]]:
+    """Returns the fields of all of the page's forms that post."""
+    return _read("".join(re.findall(r'<form method="post".*?</form>', page.text, re.DOTALL)))
+
+
+def _read(form: str) -> dict[str, list[str]]:
     fields: dict[str, list[str]] = {}
     for tag, attributes, name, content in _FIELD.findall(form):
         if tag == "textarea":
@@ -23,6 +31,15 @@ def read_fields(page: Seen, action: str) -> dict[str, list[str]]:
             continue
         fields.setdefault(name, []).append(unescape(value))
     return fields
+
+
+def read_problems(page: Seen) -> dict[str, str]:
+    """Returns the errors beside the page's fields, and checks that each field refers to its error and the first has the
+    focus."""
+    problems = {name: unescape(text) for name, text in re.findall(r'"field-error" id="e-([^"]+)">([^<]*)', page.text)}
+    marked = re.findall(r'aria-invalid="true"( autofocus)? aria-describedby="e-([^" ]+)', page.text)
+    assert [(bool(focus), name) for focus, name in marked] == [(not at, name) for at, name in enumerate(problems)]
+    return problems
 
 
 async def open_form(desk: Desk, path: str) -> dict[str, list[str]]:

@@ -17,7 +17,7 @@ from cqs.service.engine import Tuning
 from cqs.service.message_rules import MessageInput
 from cqs.service.send import send
 from tests.console.desk import Desk, make_desk
-from tests.console.forms import open_form, read_fields
+from tests.console.forms import open_form, read_fields, read_problems
 from tests.console.message_helpers import ORDERS, there
 from tests.support.engine import ACCOUNT, make_bench
 
@@ -85,20 +85,26 @@ async def test_what_others_changed_meanwhile_stays_also_after_a_mistake(desk: De
     assert now(desk).tags == {"a=b": "c=d", "lines": "2", " padded ": " x ", "quoted": '"x"', "theirs": "1"}
 
 
-@pytest.mark.parametrize("edit", [{"delay_ms": "9"}, {"tags": ""}])
-async def test_an_edit_of_what_somebody_else_changed_is_refused(
-    desk: Desk, orders: Queue, edit: dict[str, str]
+@pytest.mark.parametrize(("field", "typed", "theirs"), [("delay_ms", "9", "5 s"), ("tags", "", "lines = 2")])
+async def test_an_edit_of_what_somebody_else_changed_is_refused_and_can_be_applied_again(
+    desk: Desk, orders: Queue, field: str, typed: str, theirs: str
 ) -> None:
     form = await open_form(desk, SETTINGS)
-    await queues.change_settings(desk.bench.engine, orders, {"delay_ms": 5_000})
-    await tags.tag(desk.bench.engine, orders, {"lines": "2"})
+    await queues.change_settings(desk.bench.engine, orders, {"delay_ms": 5_000, "retention_ms": 3_600_000})
+    await tags.tag(desk.bench.engine, orders, {"lines": "2", "theirs": "1"})
     before = now(desk)
 
-    refused = await desk.post(SETTINGS, {**form, **edit}, visibility_ms="1 m")
-    again = await desk.post(SETTINGS, read_fields(refused, SETTINGS))
+    refused = await desk.post(SETTINGS, {**form, field: typed}, visibility_ms="1 m")
+    assert "Somebody else has changed this queue meanwhile" in read_problems(refused)[field]
+    assert theirs in read_problems(refused)[field]
+    assert (read_fields(refused, SETTINGS)["retention_ms"], now(desk)) == (["1 h"], before)
 
-    assert "Somebody else has changed this queue meanwhile" in again.words
-    assert now(desk) == before
+    await desk.post(SETTINGS, read_fields(refused, SETTINGS))
+    settings = now(desk).settings
+    assert (settings.visibility_ms, settings.retention_ms) == (60_000, 3_600_000)
+    assert (settings.delay_ms, now(desk).tags) == (
+        (5_000, {"theirs": "1"}) if field == "tags" else (9_000, before.tags)
+    )
 
 
 async def test_a_box_is_unticked(desk: Desk) -> None:
@@ -122,6 +128,9 @@ async def test_a_policy_is_saved_unless_the_policy_has_changed(desk: Desk, order
 
     assert (untouched.status, refused.status) == (200, 422)
     assert json.loads(now(desk).settings.policy)["Statement"]["Effect"] == "Deny"
+    assert '"Deny"' in read_problems(refused)["policy"]
+    await desk.post(POLICY, read_fields(refused, POLICY))
+    assert now(desk).settings.policy == ""
 
 
 async def test_a_role_that_was_not_chosen_is_not_given_back(alice: Desk) -> None:

@@ -47,25 +47,25 @@ async def test_a_message_is_sent_with_all_it_can_carry(desk: Desk, orders: Queue
 @pytest.mark.parametrize(
     ("fields", "told"),
     [
-        ({"body": ""}, "The request must contain the parameter MessageBody"),
-        ({"body": "a\x00b"}, "Invalid characters found"),
+        ({"body": ""}, "Enter the body"),
+        ({"body": "a\x00b"}, "a character that a message can't have"),
         ({"body": "x" * 2_000}, "Message must be shorter than 1024 bytes"),
         ({"body": "x", "delay": "16 m"}, "Delay: 0 s to 15 m"),
         ({"body": "x", "attribute_name": "AWS.x"}, "is reserved"),
         ({"body": "x", "attribute_name": "n", "attribute_type": "Number", "attribute_value": "x"}, "to a number"),
         ({"body": "x", "attribute_name": "n", "attribute_type": "Binary", "attribute_value": "?"}, "must be base64"),
-        ({"body": "x", "group": "a b"}, "MessageGroupId"),
+        ({"body": "x", "group": "a b"}, "A message group has"),
         (
             {"lines": '{"body": "ok"}\n{"body": ""}', "format": "json"},
             "Line 2: The request must contain the parameter MessageBody",
         ),
         ({"lines": '{"body": "x", "delay": 901}', "format": "json"}, "Line 1: delay: 0 to 900"),
         ({"lines": "hello", "format": "json"}, "Line 1: JSON is malformed"),
-        ({"lines": "\n\n"}, "MessageBody"),
+        ({"lines": "\n\n"}, "1 to 1,000 lines"),
         ({"lines": "x\n" * 1_001}, "1 to 1,000 lines"),
     ],
 )
-async def test_what_the_api_would_refuse_is_refused_with_its_words(
+async def test_what_the_api_would_refuse_is_refused_with_the_reason(
     desk: Desk, fields: dict[str, str], told: str
 ) -> None:
     queue = await desk.bench.create("orders", message_size_max=1_024)

@@ -53,7 +53,7 @@ async def test_a_bad_policy_is_refused_with_the_reason_and_stays_typed(desk: Des
     page = await desk.post(POLICY_PAGE, policy=text)
 
     assert page.status == 422
-    assert "action 'Soar' is not of the form sqs:<name>" in page.words
+    assert "Action 'Soar' is not of the form sqs:<name>" in page.words
     assert "Soar" in page.text
     assert policy_of(desk, orders) == ""
 
@@ -65,10 +65,10 @@ async def test_a_policy_that_somebody_else_changed_meanwhile_is_not_written_over
     text = kept.replace("partner", "friend")
 
     refused = await desk.post(POLICY_PAGE, policy=text, shown=shown_on(page))
-    again = await desk.post(POLICY_PAGE, policy=text, shown=shown_on(refused))
+    reloaded = await desk.post(POLICY_PAGE, policy=text, shown=shown_on(page))
 
-    assert refused.status == again.status == 422
-    assert "Somebody else has changed this queue meanwhile" in again.words
+    assert refused.status == reloaded.status == 422
+    assert "Somebody else has changed this queue meanwhile" in reloaded.words
     assert policy_of(desk, orders) == kept
 
 

@@ -59,7 +59,7 @@ async def test_a_topic_is_created_subscribed_to_and_deleted(desk):
 
 async def test_a_refused_name_or_attribute_is_shown_with_its_rule(desk):
     assert "ends in .fifo if, and only if" in (await desk.post("/topics", name="events.fifo")).words
-    assert "only be set for FIFO topics" in (await desk.post("/topics", name="events", is_content_dedup="1")).words
+    assert "Only a FIFO topic deduplicates" in (await desk.post("/topics", name="events", is_content_dedup="1")).words
 
 
 async def test_a_bad_filter_is_refused_and_kept_in_the_form(desk):
@@ -68,7 +68,7 @@ async def test_a_bad_filter_is_refused_and_kept_in_the_form(desk):
     for path in (EVENTS, f"{EVENTS}/subscription?id={topic.subscriptions[0].id}"):
         page = await desk.post(path, queue="new", FilterPolicy="</textarea><script>")
         assert page.status == 422
-        assert "FilterPolicy: failed to parse JSON: Expecting value: line 1 column 1" in page.words
+        assert "This is not valid JSON: Expecting value: line 1 column 1" in page.words
         assert "&lt;/textarea&gt;&lt;script&gt;</textarea>" in page.text
 
     assert await topics.list_all(desk.bench.engine) == [topic]
@@ -118,7 +118,7 @@ async def test_a_fifo_topic_needs_a_group_only_to_publish_and_reports_a_duplicat
     path = EVENTS + ".fifo"
 
     assert "matches 0 of 0" in (await desk.post(path + "/match", body="x")).words
-    assert "MessageGroupId parameter is required" in (await desk.post(path + "/publish", body="x")).words
+    assert "needs a message group" in (await desk.post(path + "/publish", body="x")).words
     assert "It matched no subscription" in (await desk.post(path + "/publish", body="x", group="g")).words
     assert "A duplicate of" in (await desk.post(path + "/publish", body="x", group="g")).words
 

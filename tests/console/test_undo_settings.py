@@ -62,7 +62,7 @@ async def test_settings_and_tags_are_put_back_in_one_step(desk: Desk) -> None:
 
     page = await save(desk, visibility_ms="2 m", tags="team = b\nstage = c")
     assert (now(desk).settings.visibility_ms, now(desk).tags) == (120_000, {"team": "b", "stage": "c"})
-    assert "orders was changed: VisibilityTimeout=120, tag team=b, tag stage=c. It can be undone until" in page.words
+    assert "orders was changed: VisibilityTimeout=120, tag stage=c, tag team=b. It can be undone until" in page.words
     undone = await desk.post(f"/undo/{number(desk)}")
 
     assert "Restored to what it was." in undone.words

@@ -86,7 +86,7 @@ async def test_the_delivery_policy_is_shown_as_it_applies_and_is_changed(desk):
         ({"queue": URL.removeprefix("http://")}, "begins with http://"),
         ({"queue": "ops@example.org"}, "cqs topic subscribe"),
         ({"queue": MASKED}, "in place of the asterisks"),
-        ({"queue": URL, "DeliveryPolicy": "{"}, "DeliveryPolicy"),
+        ({"queue": URL, "DeliveryPolicy": "{"}, "not valid JSON"),
         ({"queue": "orders", "DeliveryPolicy": "{}"}, "Only a webhook"),
     ],
 )
