@@ -31,7 +31,9 @@ async def act(context: RequestContext, form: Form) -> ActionResult:
     wanted = list(dict.fromkeys(form.all("chosen")))
     if not 1 <= len(wanted) <= IDS_MAX:
         raise BadInput(f"Choose 1 to {IDS_MAX:,} messages.")
-    hide_ms = read_duration(form.word("for"), "Hide for", 0, limits.VISIBILITY_S_MAX) if what is Change.HIDE else 0
+    hide_ms = (
+        read_duration(form.word("for"), "Hide for", 0, limits.VISIBILITY_S_MAX, "for") if what is Change.HIDE else 0
+    )
     sender_id, pending_changes = context.viewer.caller(queue.account).sender_id, context.console.pending_changes
     is_gone = len(wanted) == 1 and what is not Change.HIDE
     path = context.links.queue(queue, "messages") if is_gone else _back(context, form, queue)

@@ -224,11 +224,12 @@ def _unquote(text: str) -> str:
     return str(json.loads(text, strict=False)) if re.fullmatch(_QUOTED, text) else text
 
 
-def read_duration(text: str, label: str, low_s: int, high_s: int) -> int:
-    """Parses a duration such as "15 m" into milliseconds, and checks its range. Raises BadInput."""
+def read_duration(text: str, label: str, low_s: int, high_s: int, field: str = "") -> int:
+    """Parses a duration such as "15 m" into milliseconds, and checks its range. Raises BadInput for the field."""
     time_ms: int | None = duration(low_s, high_s).read(convert_number(text.strip(), SECONDS))
     if time_ms is None:
-        raise BadInput(f"{label}: {_shown(low_s)} to {_shown(high_s)} is needed, such as 90, 90 s, 15 m, 12 h or 4 d.")
+        span = f"{_shown(low_s)} to {_shown(high_s)}"
+        raise BadInput(f"{label}: {span} is needed, such as 90, 90 s, 15 m, 12 h or 4 d.", field)
     return time_ms
 
 

@@ -54,10 +54,10 @@ def find_target(context: RequestContext, queue: Queue, name: str) -> Queue | Non
         return None
     target = context.console.engine.registry.of_arn(to_arn(name, queue.key, queue.region))
     if target is None or not context.viewer.sees(target.account):
-        raise BadInput("Redrive to: there is no such queue.")
+        raise BadInput("Redrive to: there is no such queue.", "target")
     context.queue_named(target.key, "SendMessage")
     if target.key == queue.key:
-        raise BadInput("Redrive to: that is the queue itself.")
+        raise BadInput("Redrive to: that is the queue itself.", "target")
     return target
 
 

@@ -130,6 +130,20 @@ async def test_a_form_that_a_redirect_leads_back_to_has_its_error_and_its_value(
     assert 'value="evnts"' in page.text
 
 
+async def test_the_small_fields_of_a_message_and_of_dead_letters_show_their_errors(desk):
+    dead = await desk.bench.create("dead")
+    await desk.bench.create("source", redrive=Redrive(dead.arn, 1))
+    await desk.bench.send(dead, "held", "ready")
+    held, path = (await desk.bench.receive(dead, 1))[0].message.message_id, f"/q/{ACCOUNT}/dead"
+
+    hide = {"do": "hide", "chosen": held, "for": "long", "back": f"/ADMIN{path}/messages/{held}"}
+    hidden = await desk.post(f"{path}/messages/chosen", hide)
+    moved = await desk.post(f"{path}/redrive", which="all", target="none", back=f"/ADMIN{path}/dead-letters")
+
+    assert (list(read_problems(hidden)), list(read_problems(moved))) == (["for"], ["target"])
+    assert 'value="long"' in hidden.text and 'value="none"' in moved.text
+
+
 async def test_values_that_are_too_many_for_a_cookie_leave_the_error_whole(desk):
     many = {f"field{number}": "x" * 200 for number in range(100)}
 
