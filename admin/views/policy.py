@@ -5,17 +5,16 @@ import json
 import msgspec
 from aiohttp import web
 
-from cqs.auth.authorize import authorize_queue
 from cqs.auth.policy import parser
-from cqs.errors import AccessDenied, CqsError, InvalidAttributeValue, OverLimit, QueueDoesNotExist
+from cqs.errors import CqsError, InvalidAttributeValue, OverLimit
 from cqs.model.action_table import SQS
-from cqs.model.identity import ACCOUNT_ID, USER_NAME, Caller, Circumstances, Role
 from cqs.model.queue import Queue
 from cqs.service.permissions import GRANTABLE
 
 from ..context import RequestContext
 from ..forms.edits import keep_shown, write_shown
 from ..forms.parse import Form
+from ..queries.access import Verdict, judge_call
 from ..snippets import ELLIPSIS, labelled_snippets, queue_url
 
 USED_MOST = ("SendMessage", "ReceiveMessage", "DeleteMessage", "ChangeMessageVisibility", "GetQueueAttributes", "*")
@@ -32,22 +31,15 @@ class Statement(msgspec.Struct, frozen=True):
     text: str
 
 
-class Verdict(msgspec.Struct, frozen=True):
-    """Says whether the policy allows the call that the user has tried, and why."""
-
-    is_allowed: bool
-    text: str
-
-
 async def show(context: RequestContext) -> web.StreamResponse:
     queue = context.queue("GetQueueAttributes")
-    return _page(context, queue, Form([]))
+    return await _page(context, queue, Form([]))
 
 
 async def retry(context: RequestContext, form: Form, error: CqsError) -> web.StreamResponse:
     """Shows the page again, with the policy as it was entered, and the one that was first shown."""
     queue = context.queue("GetQueueAttributes")
-    return _page(context, queue, form, error=str(error), status=422)
+    return await _page(context, queue, form, error=str(error), status=422)
 
 
 async def check(context: RequestContext, form: Form) -> web.StreamResponse:
@@ -62,12 +54,12 @@ async def check(context: RequestContext, form: Form) -> web.StreamResponse:
 
 
 async def check_access(context: RequestContext) -> web.StreamResponse:
-    """Shows whether the policy would allow the caller and the action in the URL."""
+    """Shows whether the caller in the URL may perform the action."""
     queue = context.queue("GetQueueAttributes")
-    return context.page("policy_verdict.html", verdict=_verdict(context, queue))
+    return context.page("policy_verdict.html", verdict=await _judge(context, queue))
 
 
-def _page(
+async def _page(
     context: RequestContext, queue: Queue, form: Form, *, error: str = "", status: int = 200
 ) -> web.StreamResponse:
     url = queue_url(context, queue)
@@ -86,7 +78,7 @@ def _page(
         grantable=[*USED_MOST, *sorted(GRANTABLE - set(USED_MOST))],
         actions=sorted(_PERMISSIONS),
         asked=_asked(context),
-        verdict=_verdict(context, queue) if context.query("caller") else None,
+        verdict=await _judge(context, queue) if context.query("caller") else None,
         snippets=labelled_snippets(
             context,
             ("Save", "SetQueueAttributes", {"QueueUrl": url, "Attributes": {"Policy": policy}}),
@@ -100,22 +92,10 @@ def _asked(context: RequestContext) -> dict[str, str]:
     return {name: context.query(name).strip() for name in ("caller", "action", "ip", "tls")}
 
 
-def _verdict(context: RequestContext, queue: Queue) -> Verdict:
+async def _judge(context: RequestContext, queue: Queue) -> Verdict:
     asked = _asked(context)
-    account, _, user = asked["caller"].partition("/")
-    action = asked["action"] if asked["action"] in _PERMISSIONS else "SendMessage"
-    if not ACCOUNT_ID.fullmatch(account) or (user and not USER_NAME.fullmatch(user)):
-        return Verdict(False, "Enter an account of twelve digits, or an account and a user such as 111122223333/alice.")
-    circumstances = Circumstances(now_ms=context.now_ms, source_ip=asked["ip"] or None, is_secure=asked["tls"] == "1")
-    caller = Caller(account=account, user=user, role=Role.OPERATOR, circumstances=circumstances)
-    try:
-        authorize_queue(caller, action, queue)
-    except QueueDoesNotExist:
-        return Verdict(False, f"No: for {caller.arn} this queue does not exist: no statement names that caller.")
-    except AccessDenied as error:
-        return Verdict(False, f"No. {error}")
-    why = "it is the owning account" if account == queue.account else "a statement allows it, and none denies it"
-    return Verdict(True, f"Yes, {caller.arn} may {action}: {why}.")
+    action = asked["action"] or "SendMessage"
+    return await judge_call(context, queue, asked["caller"], action, asked["ip"], is_secure=asked["tls"] == "1")
 
 
 def _statements(policy: str) -> list[Statement]:

@@ -23,7 +23,6 @@ from typing import TYPE_CHECKING
 import structlog
 import uvloop
 
-from cqs.api.access_check import read_engine
 from cqs.api.admission import Admission
 from cqs.api.http.server import HttpServer
 from cqs.api.http.site import Mounts, Site
@@ -61,6 +60,7 @@ from cqs.server.runtime.sockets import open_sockets
 from cqs.server.runtime.supervisor import Supervisor, Worker, check_workers
 from cqs.server.runtime.tls import Certificate, load_certificate
 from cqs.service import revisibility
+from cqs.service.access_check import read_engine
 from cqs.service.datacenters import identities, reconciliation
 from cqs.service.engine import Engine
 from cqs.service.moves import runner as move_runner

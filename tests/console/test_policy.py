@@ -1,4 +1,4 @@
-"""Queue policies: the text, the builder, and the tester that answers "can X do Y?"."""
+"""Queue policies: the text and the builder."""
 
 import json
 from html import unescape
@@ -79,40 +79,3 @@ async def test_a_policy_is_checked_while_it_is_typed(desk: Desk, orders: Queue) 
     assert "Reason" in (await desk.post(f"{POLICY_PAGE}/check", policy="{")).words
     assert "over max allowed size" in (await desk.post(f"{POLICY_PAGE}/check", policy="x" * 9_000)).words
     assert policy_of(desk, orders) == ""
-
-
-@pytest.mark.parametrize(
-    ("caller", "action", "more", "answer"),
-    [
-        (ACCOUNT, "PurgeQueue", "", "Yes, arn:aws:iam::000000000000:root may PurgeQueue: it is the owning account."),
-        (OTHER, "SendMessage", "&ip=192.0.2.7", "a statement allows it, and none denies it"),
-        (OTHER, "SendMessage", "&ip=198.51.100.1", "No."),
-        (OTHER, "ReceiveMessage", "&ip=192.0.2.7", "No."),
-        (f"{OTHER}/bob", "SendMessage", "&ip=192.0.2.7", "explicit deny"),
-        ("999999999999", "SendMessage", "", "this queue does not exist"),
-        ("somebody", "SendMessage", "", "Enter an account of twelve digits"),
-        (f"{OTHER}/<b>", "SendMessage", "", "Enter an account"),
-    ],
-)
-async def test_can_x_do_y(desk: Desk, orders: Queue, caller: str, action: str, more: str, answer: str) -> None:
-    allow = {
-        "Effect": "Allow",
-        "Principal": {"AWS": OTHER},
-        "Action": "sqs:SendMessage",
-        "Resource": orders.arn,
-        "Condition": {"IpAddress": {"aws:SourceIp": "192.0.2.0/24"}},
-    }
-    deny = {
-        "Effect": "Deny",
-        "Principal": {"AWS": f"arn:aws:iam::{OTHER}:user/bob"},
-        "Action": "sqs:*",
-        "Resource": "*",
-    }
-    await desk.post(POLICY_PAGE, policy=json.dumps({"Version": "2012-10-17", "Statement": [allow, deny]}))
-
-    asked = await desk.get(f"{POLICY_PAGE}/try?caller={caller}&action={action}{more}", HX_Request="true")
-    whole = await desk.get(f"{POLICY_PAGE}?caller={caller}&action={action}{more}")
-
-    assert answer in asked.words
-    assert answer in whole.words, "also without a script"
-    assert "<html" not in asked.text

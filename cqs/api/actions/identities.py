@@ -13,7 +13,6 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from cqs.api.access_check import Resources, explain_access, read_engine
 from cqs.api.context import Context
 from cqs.auth.accounts import Accounts
 from cqs.errors import (
@@ -26,6 +25,7 @@ from cqs.errors import (
     UnsupportedOperation,
 )
 from cqs.model.identity import Mode, Role, User
+from cqs.service.access_check import Resources, explain_access, read_engine
 from cqs.shapes import identities as shapes
 from cqs.shapes.shape import Shape
 from cqs.util.net import parse_address
@@ -71,7 +71,7 @@ async def set_user_policy(admin: Administrator, request: shapes.SetUserPolicyReq
 
 
 async def check_access(admin: Administrator, request: shapes.CheckAccessRequest) -> shapes.CheckAccessResult:
-    user, accounts = await _find_user(admin, request.user_name), admin.accounts
+    user, accounts = await _find_record(admin, request.user_name), admin.accounts
     return await explain_access(admin.resources, user, request, accounts.home, accounts.clock.now_ms())
 
 
@@ -190,6 +190,14 @@ async def _find_user(admin: Administrator, name: str) -> shapes.UserEntry:
     """Returns the user of this name, or raises NoSuchIdentity. Another account's user appears not to exist."""
     for user in await _list_users(admin):
         if user.user_name == name:
+            return user
+    raise NoSuchIdentity(f"There is no user {name[:64]!r}.")
+
+
+async def _find_record(admin: Administrator, name: str) -> User:
+    """Returns the stored record of a user that `_find_user` would find."""
+    for user in (await admin.accounts.identities()).users:
+        if user.name == name and admin.manages(user.account):
             return user
     raise NoSuchIdentity(f"There is no user {name[:64]!r}.")
 

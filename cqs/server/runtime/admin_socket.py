@@ -22,11 +22,11 @@ from typing import Any
 import msgspec
 import structlog
 
-from cqs.api.access_check import Resources
 from cqs.api.actions import identities
 from cqs.api.operations import define, name_action
 from cqs.auth.accounts import Accounts
 from cqs.errors import CqsError, IdentityError, NoSuchIdentity, OutcomeUnknown, UnsupportedOperation
+from cqs.service.access_check import Resources
 from cqs.telemetry.changes.log import Actor, ChangeLog, Via
 from cqs.util import system
 from cqs.util.failures import report_failure

@@ -131,10 +131,10 @@ class _Data:
         return msgspec.convert(asyncio.run(self._perform(request)), result)
 
     async def _perform(self, request: Shape) -> dict[str, Any]:
-        from cqs.api.access_check import read_backend
         from cqs.server.runtime import admin_socket
         from cqs.server.runtime.backends import build_backend
         from cqs.server.runtime.identities import check_new_secret, open_accounts
+        from cqs.service.access_check import read_backend
 
         config, clock, folder = self.config, SystemClock(), resolve_data_dir(self.config.storage)
         first_key = config.security.master_key.partition(",")[0]

@@ -1,5 +1,5 @@
-"""Serves CheckAccess, which tells whether a user may perform an action on a queue or topic, and why. It asks the same
-functions that authorize real calls.
+"""Tells whether a user may perform an action on a queue or topic, and why, for CheckAccess and the console. It asks the
+same functions that authorize real calls.
 
 It judges the main resource only, so a call that names a second queue takes a second question.
 """
@@ -12,12 +12,12 @@ from cqs.auth import authorize, restrictions, topics
 from cqs.config import Config
 from cqs.errors import AccessDenied, IdentityError, QueueDoesNotExist
 from cqs.model.action_table import ACTIONS, SNS, UNRESTRICTED, Action, list_needed
-from cqs.model.identity import Caller, Circumstances, Mode, Role
+from cqs.model.identity import Caller, Circumstances, Mode, User
 from cqs.model.queue import Queue, QueueName
 from cqs.model.topic import Topic, TopicName
 from cqs.service.engine import Engine
 from cqs.service.topics.topics import find as find_topic
-from cqs.shapes.identities import CheckAccessRequest, CheckAccessResult, UserEntry
+from cqs.shapes.identities import CheckAccessRequest, CheckAccessResult
 from cqs.store.backend import Backend
 from cqs.util.net import parse_address
 
@@ -54,7 +54,7 @@ def read_backend(backend: Backend, config: Config) -> Resources:
 
 
 async def explain_access(
-    resources: Resources, user: UserEntry, request: CheckAccessRequest, home: str, now_ms: int
+    resources: Resources, user: User, request: CheckAccessRequest, home: str, now_ms: int
 ) -> CheckAccessResult:
     """Returns whether the user may perform the action, and the reason. Raises IdentityError for a malformed question,
     StoreUnavailable."""
@@ -67,9 +67,9 @@ async def explain_access(
     service, row = _find_action(request.action, service_of_arn)
     caller = Caller(
         account=user.account,
-        user=user.user_name,
+        user=user.name,
         user_id=user.user_id,
-        role=Role(user.role),
+        role=user.role,
         policy=user.policy,
         circumstances=Circumstances(
             now_ms=now_ms, source_ip=request.source_ip or None, is_secure=request.secure_transport
@@ -79,13 +79,16 @@ async def explain_access(
         name = "*"
     arn = f"arn:aws:{service}:{region or resources.region}:{account or user.account}:{name}"
     try:
-        if not user.enabled:
-            raise AccessDenied(f"{user.user_name} is disabled")
+        if not user.is_enabled:
+            raise AccessDenied(f"{user.name} is disabled")
         is_allowed, reason = True, await _explain(resources, caller, row, arn, home)
     except AccessDenied as error:
         is_allowed, reason = False, error.text
     except QueueDoesNotExist:
-        is_allowed, reason = False, f"No policy in force lets {user.user_name} see this queue of another account"
+        is_allowed, reason = (
+            False,
+            f"No policy in force lets {user.name or user.account} see this queue of another account",
+        )
     if "sns:Subscribe" in list_needed(row.name):
         reason += ". A condition on sns:Protocol or sns:Endpoint may decide otherwise for a given subscriber"
     note = _NOTE_IF_OPEN if resources.mode is Mode.OPEN else ""
