@@ -54,8 +54,6 @@ def to_login(context: RequestContext) -> web.StreamResponse:
 
 def expired(context: RequestContext) -> web.StreamResponse:
     """Answers a form whose token does not belong to this session, and says that nothing was done."""
-    if not context.is_logged_in:
-        return to_login(context)
     return context.page("error.html", status=403, title="Out of date", text=EXPIRED)
 
 

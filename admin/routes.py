@@ -8,6 +8,7 @@ from aiohttp import web
 from cqs.errors import CqsError
 
 from .actions import (
+    change_password,
     change_policy,
     change_settings,
     create_queue,
@@ -47,6 +48,7 @@ from .views import (
     new_queue,
     nodes,
     overview,
+    password,
     pause,
     policy,
     queue,
@@ -112,9 +114,11 @@ _USER = "/users/{user}"
 ROUTES: tuple[Page | Action, ...] = (
     Action("/undo/{number}", undo.act, "Undo", permission="DeleteMessage"),
     Page("/login", login.show, permission=None),
-    Action("/login", log_in.act, "LogIn", permission=None, bytes_max=LOGIN_BYTES_MAX, is_logged=False),
+    Action("/login", log_in.act, "LogIn", login.retry, permission=None, bytes_max=LOGIN_BYTES_MAX, is_logged=False),
     Action("/log-out", log_out.here, "LogOut", permission=VIEW, is_logged=False),
     Action("/log-out-everywhere", log_out.everywhere, "LogOutEverywhere", permission=VIEW, is_logged=False),
+    Page("/password", password.show),
+    Action("/password", change_password.act, "ChangePassword", password.retry, VIEW, is_logged=False),
     Page("/", overview.show),
     Page("/find", queues.suggest),
     Page("/search", search.show, "GetMessage", reads_messages=True),

@@ -90,10 +90,11 @@ class Sessions:
 
     def read(self, cookie: str) -> Session | None:
         """Returns the session of a cookie; None if the cookie is invalid, too old, or idle too long. `Session.is_of`
-        tells whether its user was logged out."""
+        tells whether its user was logged out. An anonymous session grants nothing, so it lasts as long as its cookie,
+        and a login page that was left open still works."""
         session = _decrypt(self._cipher, cookie, COOKIE, Session)
-        if session is None:
-            return None
+        if session is None or not session.user:
+            return session
         now_ms = self._clock.now_ms()
         is_alive = now_ms < session.end_ms and now_ms - session.seen_ms < IDLE_MS_MAX
         return session if is_alive else None

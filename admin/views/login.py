@@ -3,8 +3,11 @@
 from aiohttp import web
 
 from cqs.auth.accounts import is_administrating
+from cqs.errors import CqsError
 
+from ..admission import describe_failure
 from ..context import RequestContext
+from ..forms.parse import BadInput, Form
 from ..responses import redirect
 
 _AUTH_PATHS = ("/login", "/log-out", "/log-out-everywhere")
@@ -16,6 +19,15 @@ async def show(context: RequestContext) -> web.StreamResponse:
     if context.is_logged_in:
         return redirect(goal)
     return form(context, next_path=goal)
+
+
+async def retry(context: RequestContext, entered: Form, error: CqsError) -> web.StreamResponse:
+    """Shows the form again if it was out of date or the server failed. It still leads to the page that was asked for."""
+    goal, user = resolve_next_path(context, entered.text("next")), entered.word("user")
+    if isinstance(error, BadInput):
+        return form(context, next_path=goal, user=user, error=str(error), status=403)
+    text = describe_failure(context.console, context.request, error)
+    return form(context, next_path=goal, user=user, error=text, status=503)
 
 
 def form(

@@ -291,6 +291,23 @@ class Accounts:
         kept = await self.passwords.hash(password) if password else ""
         await self._change_user(name, lambda user: without_sessions(user, password_hash=kept))
 
+    async def change_password(self, user: User, password: str) -> User:
+        """Replaces the password of a user who has just given the current one, and ends its sessions. Returns the user
+        as changed. A change of the user since that check wins, or the old password could undo a reset:
+
+            the user          old password is right ──────────────────► change_password: refused
+            an administrator                         set_password
+        """
+        kept = await self.passwords.hash(password)
+
+        def change(present: User) -> User:
+            if (present.user_id, present.sessions) != (user.user_id, user.sessions):
+                raise IdentityError(f"{user.name!r} has been changed meanwhile: log in again.")
+            return without_sessions(present, password_hash=kept)
+
+        await self._change_user(user.name, change)
+        return change(user)
+
     async def set_role(self, name: str, role: Role) -> None:
         await self._change_user(name, lambda user: without_sessions(user, role=role))
 

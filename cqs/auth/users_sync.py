@@ -123,6 +123,12 @@ async def apply(accounts: Accounts, file: UsersFile, policies: PolicyCache | Non
     raise Contended("The users file was not applied, because others kept changing users or keys. Try again.")
 
 
+def is_password_declared(stored: Identities, name: str, account: str, home: str) -> bool:
+    """Returns whether the users file gives this user a password. `home` is the server's own account."""
+    last = stored.declarations.users.get(name)
+    return last is not None and _is_listed(last) and bool(last.password_hash) and (last.account or home) == account
+
+
 class _Merge:
     """Merges one file with one state of the store, without writing. `hashes` keeps the slow password hashes between
     tries, so that a retry does not lose every race with other changes."""

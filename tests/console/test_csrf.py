@@ -110,8 +110,8 @@ async def test_a_login_can_not_be_forged(desk: Desk) -> None:
     pairs = [("user", "mallory"), ("password", PASSWORD)]
     refused = await desk.post_raw("/login", pairs, follow=False, Origin=desk.origin)
 
-    assert refused.status == 303
-    assert refused.headers["Location"].startswith("/ADMIN/login")
+    assert refused.status == 403
+    assert "Log in to CQS" in refused.words
     assert not await desk.is_in()
 
 
