@@ -208,4 +208,4 @@ async def _run_action(context: RequestContext, route: Action, form: Form) -> web
 
 def _path_target(context: RequestContext) -> str:
     account, name = context.parts.get("account", ""), context.parts.get("queue") or context.parts.get("topic")
-    return f"{account}/{name}" if name else context.parts.get("user", "")
+    return f"{account}/{name}" if name else context.path_user

@@ -13,7 +13,7 @@ from cqs.model.queue import Queue, QueueName
 from cqs.telemetry.changes.notes import Change
 
 from .console import Console
-from .render.links import PREFIX, Links, read_base_path
+from .render.links import DOTS_MARK, PREFIX, Links, read_base_path
 from .security.forwarded import client_address, is_secure, read_forwarded
 from .security.roles import Viewer, make_viewer
 from .security.session import Flash, Session
@@ -33,6 +33,8 @@ class ActionResult(NamedTuple):
     detail: str = ""
     key: tuple[str, str] = ("", "")
     log_items: Sequence[Change] = ()
+    is_warning: bool = False
+    """Whether the action did less than was asked."""
 
 
 @dataclass(frozen=True)
@@ -53,6 +55,11 @@ class RequestContext:
     @property
     def now_ms(self) -> int:
         return self.console.engine.clock.now_ms()
+
+    @property
+    def path_user(self) -> str:
+        """Returns the name of the user in the path, or "" if it has none."""
+        return self.parts.get("user", "").removeprefix(DOTS_MARK)
 
     @cached_property
     def account(self) -> str:

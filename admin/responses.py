@@ -60,7 +60,8 @@ def expired(context: RequestContext) -> web.StreamResponse:
 def redirect_after(context: RequestContext, done: ActionResult) -> web.Response:
     """Redirects to the page after the action, which shows what was done."""
     key_id, secret = done.key
-    return _with_flash(context, redirect(done.path), Flash(done.text, key_id=key_id, secret=secret))
+    flash = Flash(done.text, key_id=key_id, secret=secret, is_warning=done.is_warning)
+    return _with_flash(context, redirect(done.path), flash)
 
 
 def back(context: RequestContext, form: Form, text: str) -> web.Response:

@@ -9,6 +9,7 @@ from functools import partial
 
 from pyspark.sql import DataFrame, SparkSession
 
+from cqs.telemetry.audit.statement import DEFAULT_TITLE
 from spark_jobs.archive_audit import audit_archives
 from spark_jobs.audit import Audit, Rules
 from spark_jobs.checks.verdict import EXIT_CODES, format_verdict_line
@@ -122,7 +123,7 @@ def _arguments(given: Sequence[str] | None, prog: str = "python -m spark_jobs") 
     parser.add_argument(
         "--output", type=location, default="build/audit", help="output directory or URL (default: build/audit)"
     )
-    parser.add_argument("--title", default="audit", help="title of the report")
+    parser.add_argument("--title", default=DEFAULT_TITLE, help="title of the report")
     parser.add_argument(
         "--drained",
         action="store_true",

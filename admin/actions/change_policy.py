@@ -2,8 +2,9 @@
 
 import json
 
+from cqs.auth.no_effect import check_queue_policy
 from cqs.auth.policy import parser
-from cqs.auth.policy.lint import check_resource_policy
+from cqs.model.identity import Mode
 from cqs.service import permissions, queues
 
 from ..context import ActionResult, RequestContext
@@ -11,6 +12,7 @@ from ..forms.edits import read_edit
 from ..forms.parse import Form
 from ..views.policy import write_policy
 from .undo import offer
+from .warnings import warn
 
 
 async def save(context: RequestContext, form: Form) -> ActionResult:
@@ -25,9 +27,9 @@ async def save(context: RequestContext, form: Form) -> ActionResult:
         text = json.dumps(json.loads(text), ensure_ascii=False)
     await queues.change_settings(context.console.engine, queue, {"policy": text}, queue.version)
     offer(context, queue, f"The policy of {queue.name} was changed")
-    outcome = "The policy is in effect." if text else "The queue has no policy now."
-    outcome += "".join(f" But {one}." for one in check_resource_policy(text, queue.arn)[:1])
-    return ActionResult(outcome, context.links.queue(queue, "policy"), target=queue.arn)
+    outcome = "The policy was saved." if text else "The queue has no policy now."
+    result = ActionResult(outcome, context.links.queue(queue, "policy"), target=queue.arn)
+    return warn(result, check_queue_policy(text, queue.arn, Mode(context.console.about.mode)))
 
 
 async def add(context: RequestContext, form: Form) -> ActionResult:
@@ -37,7 +39,9 @@ async def add(context: RequestContext, form: Form) -> ActionResult:
     label = form.word("label")
     await permissions.add(context.console.engine, queue, label, accounts, actions)
     offer(context, queue, f"{label} was added to the policy of {queue.name}")
-    return ActionResult(f"{label} is in effect.", context.links.queue(queue, "policy"))
+    policy = context.console.engine.registry.find(queue.key).settings.policy
+    result = ActionResult(f"{label} was added.", context.links.queue(queue, "policy"))
+    return warn(result, check_queue_policy(policy, queue.arn, Mode(context.console.about.mode)))
 
 
 async def remove(context: RequestContext, form: Form) -> ActionResult:

@@ -1,14 +1,16 @@
 """Users: creates, changes, disables and deletes them. Each change takes effect at once, and ends the user's
 sessions."""
 
-from cqs.auth.policy.identity import NO_ACCESS, SHORT_FORMS, compose
-from cqs.model.identity import Role
+from cqs.auth.no_effect import check_credential, check_restriction, check_rights
+from cqs.auth.policy.identity import NO_ACCESS, SHORT_FORMS, extend
+from cqs.model.identity import Mode, Role
 
 from ..context import ActionResult, RequestContext
 from ..forms.edits import find_edits, read_edit, read_shown
 from ..forms.parse import BadInput, Form
 from ..forms.queue import may_own
 from ..views.users import find_user
+from .warnings import warn
 
 _ROLES = tuple(role.value for role in Role)
 
@@ -23,13 +25,13 @@ async def add(context: RequestContext, form: Form) -> ActionResult:
     _check_first(context, role, account, password)
     accounts = await context.console.accounts.admit(context.viewer.account)
     await accounts.add_user(name, account, role, password)
-    path = context.links.to("/login") if password and not context.is_locked else context.links.to(f"/users/{name}")
+    path = context.links.to("/login") if password and not context.is_locked else context.links.user(name)
     return ActionResult(f"User {name} was added.", path)
 
 
 async def set_password(context: RequestContext, form: Form) -> ActionResult:
     """Sets or removes the user's password. Raises BadInput, IdentityError, StoreUnavailable, OutcomeUnknown."""
-    person = await find_user(context, context.parts["user"])
+    person = await find_user(context, context.path_user)
     password = form.text("password")
     if not password and not form.is_on("none"):
         raise BadInput("Enter a password, or tick the box for no password.")
@@ -37,28 +39,30 @@ async def set_password(context: RequestContext, form: Form) -> ActionResult:
     accounts = await context.console.accounts.admit(context.viewer.account)
     await accounts.set_password(person.user.name, password)
     outcome = "has a new password" if password else "can no longer log in"
-    return _done(context, person.user.name, f"{person.user.name} {outcome}.", is_new_password=bool(password))
+    result = _done(context, person.user.name, f"{person.user.name} {outcome}.", is_new_password=bool(password))
+    return warn(result, check_credential(person.user.name, is_enabled=person.user.is_enabled) if password else [])
 
 
 async def set_role(context: RequestContext, form: Form) -> ActionResult:
     """Gives the user the chosen role, if that field was edited. Raises BadInput, IdentityError, StoreUnavailable,
     OutcomeUnknown."""
-    person = await find_user(context, context.parts["user"])
+    person = await find_user(context, context.path_user)
     role = Role(form.chosen("role", "Role", _ROLES))
     if read_edit(form, "role", person.user.role.value, "this user") is None:
         return _done(context, person.user.name, "Nothing had changed.")
     accounts = await context.console.accounts.admit(context.viewer.account)
     await accounts.set_role(person.user.name, role)
-    return _done(context, person.user.name, f"{person.user.name} is {role.value.replace('_', ' ')} now.")
+    result = _done(context, person.user.name, f"{person.user.name} is {role.value.replace('_', ' ')} now.")
+    return warn(result, check_rights(role, person.user.policy, Mode(context.console.about.mode)))
 
 
 async def set_policy(context: RequestContext, form: Form) -> ActionResult:
     """Sets the user's policy to the document, with the short forms added. With all fields empty, the user may do
     nothing, unless the box for full access is ticked. Raises BadInput, and what `Accounts.set_policy` raises."""
-    user = (await find_user(context, context.parts["user"])).user
+    user = (await find_user(context, context.path_user)).user
     names = {name: form.text(name).replace(",", " ").split() for name in SHORT_FORMS}
     document = form.word("policy")
-    policy = compose([document] if document else [], names)
+    policy = extend(document, names)
     if policy and form.is_on("full_access"):
         raise BadInput("For full access, empty all fields. Otherwise clear the box.")
     if not (policy or form.is_on("full_access")):
@@ -70,31 +74,34 @@ async def set_policy(context: RequestContext, form: Form) -> ActionResult:
         return _done(context, user.name, "Nothing had changed.")
     accounts = await context.console.accounts.admit(context.viewer.account)
     await accounts.set_policy(user.name, policy)
-    warning = "".join(f" But {one}." for one in (await accounts.check_policy(policy, user.account))[:1])
+    warnings = await accounts.check_policy(policy, user.account)
+    warnings += check_rights(user.role, policy, Mode(context.console.about.mode))
     outcome = {"": "full access", NO_ACCESS: "no access"}.get(policy, "a new policy")
-    return _done(context, user.name, f"{user.name} has {outcome} now.{warning}")
+    return warn(_done(context, user.name, f"{user.name} has {outcome} now."), warnings)
 
 
 async def set_enabled(context: RequestContext, form: Form) -> ActionResult:
     """Enables or disables the user. Raises IdentityError, StoreUnavailable, OutcomeUnknown."""
-    person = await find_user(context, context.parts["user"])
+    person = await find_user(context, context.path_user)
     is_enabled = form.is_on("enabled")
     accounts = await context.console.accounts.admit(context.viewer.account)
     await accounts.set_user_enabled(person.user.name, is_enabled)
     state = "enabled" if is_enabled else "disabled"
-    return _done(context, person.user.name, f"{person.user.name} is {state}.")
+    result = _done(context, person.user.name, f"{person.user.name} is {state}.")
+    return warn(result, [] if is_enabled else check_restriction(Mode(context.console.about.mode)))
 
 
 async def drop(context: RequestContext, form: Form) -> ActionResult:
     """Deletes the user and its keys, after its name was typed. Raises BadInput, IdentityError, StoreUnavailable,
     OutcomeUnknown."""
-    person = await find_user(context, context.parts["user"])
+    person = await find_user(context, context.path_user)
     name = person.user.name
     if form.word("typed") != name:
         raise BadInput(f"Nothing was done: type {name!r} to continue.")
     accounts = await context.console.accounts.admit(context.viewer.account)
     await accounts.drop_user(name)
-    return ActionResult(f"User {name} was deleted.", context.links.to("/users"))
+    result = ActionResult(f"User {name} was deleted.", context.links.to("/users"))
+    return warn(result, check_restriction(Mode(context.console.about.mode)))
 
 
 def _check_first(context: RequestContext, role: Role, account: str, password: str) -> None:
@@ -110,5 +117,5 @@ def _check_first(context: RequestContext, role: Role, account: str, password: st
 
 def _done(context: RequestContext, name: str, text: str, *, is_new_password: bool = False) -> ActionResult:
     is_self = name == context.viewer.user or not context.is_locked
-    path = context.links.to("/login") if is_self and is_new_password else context.links.to(f"/users/{name}")
+    path = context.links.to("/login") if is_self and is_new_password else context.links.user(name)
     return ActionResult(text, path)

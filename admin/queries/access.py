@@ -20,7 +20,7 @@ from ..security.roles import MANAGE
 
 
 class Verdict(msgspec.Struct, frozen=True):
-    """Says whether a call would be allowed, and why. `kind` is its CSS class, and "flight" if it depends on the user."""
+    """Says whether a call would be allowed, and why. `kind` is its CSS class; "flight" means that it depends."""
 
     kind: Literal["good", "flight", "danger"]
     text: str

@@ -14,7 +14,7 @@ import msgspec
 from cqs.model import ids
 from cqs.model.identity import ACCOUNT_ID
 from cqs.model.queue import QueueName
-from cqs.telemetry.audit.statement import Statement
+from cqs.telemetry.audit.statement import DEFAULT_TITLE, Statement
 
 from .statements import is_proof_empty, parse_statement
 
@@ -237,7 +237,7 @@ def read_audits(reports: Sequence[Report], read: Callable[[str], bytes | None]) 
             found.append(
                 Audit(
                     name=page if page in names else report.name,
-                    title=parsed.title or PurePosixPath(report.name).parent.as_posix(),
+                    title=_name_audit(parsed.title, PurePosixPath(report.name).parent),
                     verdict=parsed.verdict.state,
                     kind=VERDICT_KINDS[parsed.verdict.state],
                     acknowledged=parsed.totals.acknowledged,
@@ -250,6 +250,13 @@ def read_audits(reports: Sequence[Report], read: Callable[[str], bytes | None]) 
                 )
             )
     return found
+
+
+def _name_audit(title: str, folder: PurePosixPath) -> str:
+    """Returns the audit's title if it was given one, and otherwise its folder below the reports directory."""
+    if title not in ("", DEFAULT_TITLE):
+        return title
+    return folder.as_posix() if folder.parts else DEFAULT_TITLE
 
 
 def parse_drills(content: bytes | None) -> list[Drill]:

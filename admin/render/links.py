@@ -8,6 +8,7 @@ from functools import lru_cache
 from typing import TYPE_CHECKING
 from urllib.parse import quote, unquote, urlencode
 
+from cqs.model.identity import DOT_SEGMENTS
 from cqs.model.queue import Queue, QueueName, name_of_arn
 from cqs.model.topic import Topic, TopicName
 
@@ -17,6 +18,8 @@ if TYPE_CHECKING:
     from aiohttp import web
 
 PREFIX = "/ADMIN"
+DOTS_MARK = "~"
+"""Precedes a stored user name that is a dot segment, which a browser would resolve even if it were percent-encoded."""
 _FORWARDED_PREFIX = re.compile(r"(/[A-Za-z0-9._~-]{1,64}){1,8}")
 
 
@@ -66,6 +69,11 @@ class Links:
         path = f"{self.base}/t/{quote(topic.account, safe='')}/{quote(topic.name, safe='')}"
         return path + (f"/{page}" if page else "") + (f"?{urlencode(query)}" if query else "")
 
+    def user(self, name: str, page: str = "", **query: str) -> str:
+        """Returns the URL of a user's page, or of one of its actions ("keys/add")."""
+        segment = DOTS_MARK + name if name in DOT_SEGMENTS else quote(name, safe="")
+        return self.to(f"/users/{segment}" + (f"/{page}" if page else ""), query)
+
     def arn(self, arn: str) -> str:
         """Returns the URL of the page of the queue with this ARN, "" when it is not a queue's."""
         name = name_of_arn(arn)
@@ -78,5 +86,5 @@ class Links:
         """Returns whether a path leads to the console and nowhere else."""
         is_below = path == self.base or path.startswith((self.base + "/", self.base + "?"))
         steps = re.split(r"[?#]", path, maxsplit=1)[0].split("/")
-        is_below = is_below and not any(unquote(step) in (".", "..") for step in steps)
+        is_below = is_below and not any(unquote(step) in DOT_SEGMENTS for step in steps)
         return is_below and "\\" not in path and path.isprintable() and len(path) <= 4_096

@@ -65,6 +65,7 @@ class Flash(msgspec.Struct, frozen=True):
     at_ms: int = 0
     sid: str = ""
     """When it was created, and in which session."""
+    is_warning: bool = False
 
 
 class Sessions:

@@ -22,7 +22,7 @@ async def show(context: RequestContext) -> web.StreamResponse:
 
 
 async def retry(context: RequestContext, entered: Form, error: CqsError) -> web.StreamResponse:
-    """Shows the form again if it was out of date or the server failed. It still leads to the page that was asked for."""
+    """Shows the form again if it was out of date or the server failed. It still leads to the requested page."""
     goal, user = resolve_next_path(context, entered.text("next")), entered.word("user")
     if isinstance(error, BadInput):
         return form(context, next_path=goal, user=user, error=str(error), status=403)

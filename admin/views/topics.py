@@ -79,16 +79,24 @@ async def show(context: RequestContext, form: Form = _EMPTY, error: CqsError | N
 async def show_subscription(
     context: RequestContext, form: Form = _EMPTY, error: CqsError | None = None
 ) -> web.StreamResponse:
-    """Shows the subscription `id`, with its filter and a webhook's delivery policy to edit, and how many copies
-    would go with it."""
+    """Shows the subscription `id`, with its filter and a webhook's delivery policy to edit."""
     topic = (await find_topic(context, *READING)).topic
     subscription = topic.find_subscription(context.query("id"))
     now = write_fields(subscription) if subscription else {}
     hidden = keep_shown(form) if error else write_shown(now)
     form = form if error else Form(list(now.items()))
     values = {"subscription": subscription, "hidden": hidden, "policy": policy.find_effective(topic, subscription)}
+    return _page(context, "subscription.html", form, error, topic, **values)
+
+
+async def confirm_unsubscribe(
+    context: RequestContext, form: Form = _EMPTY, error: CqsError | None = None
+) -> web.StreamResponse:
+    """Asks before the subscription `id` is ended, and shows how many copies would go with it."""
+    topic = (await find_topic(context, *READING)).topic
+    subscription = topic.find_subscription(context.query("id"))
     waiting = await count_undelivered(context, topic, subscription) if subscription else 0
-    return _page(context, "subscription.html", form, error, topic, waiting=waiting, **values)
+    return _page(context, "confirm_unsubscribe.html", form, error, topic, subscription=subscription, waiting=waiting)
 
 
 async def show_kept(context: RequestContext) -> web.StreamResponse:

@@ -42,12 +42,29 @@ async def retry_add(context: RequestContext, form: Form, error: CqsError) -> web
 
 async def show(context: RequestContext) -> web.StreamResponse:
     """Shows one user. Raises NoSuchIdentity."""
-    return await render_user(context, context.parts["user"])
+    return await render_user(context, context.path_user)
 
 
 async def retry(context: RequestContext, form: Form, error: CqsError) -> web.StreamResponse:
     """Shows the user's page again, with the reason why nothing was done."""
-    return await render_user(context, context.parts["user"], error=str(error), status=422, form=form)
+    return await render_user(context, context.path_user, error=str(error), status=422, form=form)
+
+
+async def confirm_drop_key(
+    context: RequestContext, form: Form | None = None, error: CqsError | None = None
+) -> web.StreamResponse:
+    """Asks before the key in the URL is deleted, and shows when it was last used. Raises NoSuchIdentity."""
+    person = await find_user(context, context.path_user)
+    key = next((one for one in person.keys if one.key_id == context.query("key")), None)
+    used_ms = (await context.console.accounts.read_key_usage()).get(key.key_id, 0) if key else 0
+    return context.page(
+        "confirm_drop_key.html",
+        status=422 if error else 200,
+        error=str(error or ""),
+        user=person.user,
+        key=key,
+        used_ms=used_ms if key and used_ms >= key.created_ms else 0,
+    )
 
 
 async def render_user(
@@ -116,12 +133,12 @@ def _snippets(context: RequestContext, name: str) -> Snippets:
     user = shlex.quote(name)
     acts = {
         "New key": f"key add {user}",
-        "Disable or drop a key": f"key disable {ELLIPSIS}\nkey delete --yes {ELLIPSIS}",
+        "Disable or delete a key": f"key disable {ELLIPSIS}\nkey delete --yes {ELLIPSIS}",
         "Change role": f"user role {user} operator",
         "Restrict": f"user policy {user} --send orders",
         "Set password": f"user passwd {user}",
         "Disable": f"user disable {user}",
-        "Drop": f"user delete --yes {user}",
+        "Delete": f"user delete --yes {user}",
     }
     return [
         (f"{what}: cqs", "\n".join(_command(context, line) for line in lines.split("\n")))

@@ -25,6 +25,7 @@ from cqs.model.features import IDENTITY_POLICIES, Feature, require_nothing
 from cqs.model.identity import (
     ACCOUNT_ID,
     DEFAULT_ACCOUNT,
+    DOT_SEGMENTS,
     KEY_ID,
     USER_NAME,
     AccessKey,
@@ -205,6 +206,8 @@ class Accounts:
         """Returns a checked user, not stored yet."""
         if not USER_NAME.fullmatch(name):
             raise IdentityError(f"{name!r} is not a valid user name: use 1 to 64 letters, digits and + = , . @ _ -")
+        if name in DOT_SEGMENTS:
+            raise IdentityError(f"{name!r} is not a valid user name, since it can't be part of a URL: choose another.")
         check_restricted(policy, role, password_hash)
         return User(
             name=name,

@@ -16,6 +16,8 @@ import msgspec
 
 ACCOUNT_ID = re.compile(r"[0-9]{12}")
 USER_NAME = re.compile(r"[A-Za-z0-9+=,.@_-]{1,64}")
+DOT_SEGMENTS = (".", "..")
+"""Names that can't be a segment of a URL's path. No new user gets one, but a store of 0.9.0 may have such a user."""
 KEY_ID = re.compile(r"[A-Za-z0-9_]{1,128}")
 DEFAULT_ACCOUNT = "000000000000"
 

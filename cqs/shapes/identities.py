@@ -136,18 +136,25 @@ class ListUsersResult(Output, frozen=True, kw_only=True, gc=False):
 
 
 class UserResult(Output, frozen=True, kw_only=True, gc=False):
-    """Holds the user after the change. `warnings` are about a policy that was set."""
+    """Holds the user after the change. `warnings` say which parts of the change have no effect."""
 
     user: UserEntry
     warnings: list[str] = []
 
 
+class DropResult(Output, frozen=True, kw_only=True, gc=False):
+    """Confirms that a user or key was deleted. `warnings` are as in UserResult."""
+
+    warnings: list[str] = []
+
+
 class AddKeyResult(Output, frozen=True, kw_only=True, gc=False):
-    """Holds the new key with its secret, which is never shown again."""
+    """Holds the new key with its secret, which is never shown again. `warnings` are as in UserResult."""
 
     key_id: str
     secret: str
     user: UserEntry
+    warnings: list[str] = []
 
 
 class ResealKeysResult(Output, frozen=True, kw_only=True, gc=False):

@@ -41,7 +41,7 @@ async def test_a_statement_is_built_listed_and_removed(desk: Desk, orders: Queue
     built = json.loads(policy_of(desk, orders))
     removed = await desk.post(f"{POLICY_PAGE}/remove", label="partner")
 
-    assert "partner is in effect." in added.words
+    assert "partner was added." in added.words
     assert built["Statement"][0]["Action"] == ["SQS:SendMessage", "SQS:GetQueueUrl"]
     assert "partner was removed." in removed.words
     assert policy_of(desk, orders) == ""

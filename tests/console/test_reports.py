@@ -169,6 +169,15 @@ async def test_verdicts_of_audits_lead_to_their_pages(empty: Desk, tmp_path: Pat
     assert not let_through(page.text)
 
 
+async def test_audits_without_a_title_of_their_own_are_listed_by_their_folders(empty, tmp_path):
+    for folder in ("monday/audit", "tuesday"):
+        write_report(found(), str(tmp_path / folder), title="audit", command="c")
+
+    words = (await empty.get("/reports")).words
+
+    assert "monday/audit proven" in words and "tuesday proven" in words
+
+
 async def test_audit_that_goes_on_is_listed_by_its_folder(empty: Desk, tmp_path: Path) -> None:
     (tmp_path / "live").mkdir()
     told = {

@@ -112,7 +112,7 @@ async def test_a_key_is_disabled_enabled_and_dropped(root: Desk) -> None:
     disabled = (await root.accounts.identities()).keys[0]
     await root.post("/users/alice/keys/enabled", key=key_id, enabled="1")
     enabled = (await root.accounts.identities()).keys[0]
-    await root.post("/users/alice/keys/drop", key=key_id)
+    await root.post("/users/alice/keys/drop", key=key_id, typed=key_id)
 
     assert (disabled.is_enabled, enabled.is_enabled) == (False, True)
     assert not (await root.accounts.identities()).keys
@@ -164,6 +164,10 @@ async def test_a_user_is_dropped_after_its_name_was_typed(root: Desk) -> None:
 
     assert "type 'alice' to continue" in wrong.words
     assert "User alice was deleted." in right.words
+
+
+async def test_the_commands_of_a_user_are_said_to_work_beside_the_server(root: Desk) -> None:
+    assert "They also work while the server runs." in (await root.get("/users/alice")).words
 
 
 async def test_passwords_and_hashes_are_on_no_page(root: Desk) -> None:

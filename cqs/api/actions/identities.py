@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from cqs.api.context import Context
 from cqs.auth.accounts import Accounts
+from cqs.auth.no_effect import check_credential, check_restriction, check_rights
 from cqs.errors import (
     AccessDenied,
     IdentityError,
@@ -58,7 +59,10 @@ async def add_user(admin: Administrator, request: shapes.AddUserRequest) -> shap
 async def add_restricted_user(admin: Administrator, request: shapes.AddRestrictedUserRequest) -> shapes.UserResult:
     account, role = _choose_account(admin, request.account), _parse_role(request.role)
     user = await admin.accounts.add_user(request.user_name, account, role, policy=request.policy)
-    return shapes.UserResult(user=_to_entry(user, []), warnings=await admin.accounts.check_policy(user.policy, account))
+    warnings = await admin.accounts.check_policy(user.policy, account) + check_rights(
+        role, user.policy, admin.resources.mode
+    )
+    return shapes.UserResult(user=_to_entry(user, []), warnings=warnings)
 
 
 async def set_user_policy(admin: Administrator, request: shapes.SetUserPolicyRequest) -> shapes.UserResult:
@@ -67,7 +71,10 @@ async def set_user_policy(admin: Administrator, request: shapes.SetUserPolicyReq
         raise IdentityError("Give either a Policy, or FullAccess to let the user do all that its role allows.")
     await admin.accounts.set_policy(request.user_name, request.policy)
     user = await _find_user(admin, request.user_name)
-    return shapes.UserResult(user=user, warnings=await admin.accounts.check_policy(user.policy, user.account))
+    warnings = await admin.accounts.check_policy(user.policy, user.account) + check_rights(
+        Role(user.role), user.policy, admin.resources.mode
+    )
+    return shapes.UserResult(user=user, warnings=warnings)
 
 
 async def check_access(admin: Administrator, request: shapes.CheckAccessRequest) -> shapes.CheckAccessResult:
@@ -78,30 +85,42 @@ async def check_access(admin: Administrator, request: shapes.CheckAccessRequest)
 async def set_password(admin: Administrator, request: shapes.SetPasswordRequest) -> shapes.UserResult:
     await _find_user(admin, request.user_name)
     await admin.accounts.set_password(request.user_name, request.password)
-    return shapes.UserResult(user=await _find_user(admin, request.user_name))
+    user = await _find_user(admin, request.user_name)
+    return shapes.UserResult(
+        user=user, warnings=check_credential(user.user_name, is_enabled=user.enabled) if request.password else []
+    )
 
 
 async def set_role(admin: Administrator, request: shapes.SetRoleRequest) -> shapes.UserResult:
     await _find_user(admin, request.user_name)
     await admin.accounts.set_role(request.user_name, _parse_role(request.role))
-    return shapes.UserResult(user=await _find_user(admin, request.user_name))
+    user = await _find_user(admin, request.user_name)
+    return shapes.UserResult(user=user, warnings=check_rights(Role(user.role), user.policy, admin.resources.mode))
 
 
 async def set_user_enabled(admin: Administrator, request: shapes.SetUserEnabledRequest) -> shapes.UserResult:
     await _find_user(admin, request.user_name)
     await admin.accounts.set_user_enabled(request.user_name, request.enabled)
-    return shapes.UserResult(user=await _find_user(admin, request.user_name))
+    warnings = [] if request.enabled else check_restriction(admin.resources.mode)
+    return shapes.UserResult(user=await _find_user(admin, request.user_name), warnings=warnings)
 
 
-async def drop_user(admin: Administrator, request: shapes.DropUserRequest) -> None:
+async def drop_user(admin: Administrator, request: shapes.DropUserRequest) -> shapes.DropResult:
     await _find_user(admin, request.user_name)
     await admin.accounts.drop_user(request.user_name)
+    return shapes.DropResult(warnings=check_restriction(admin.resources.mode))
 
 
 async def add_key(admin: Administrator, request: shapes.AddKeyRequest) -> shapes.AddKeyResult:
     await _find_user(admin, request.user_name)
     new = await admin.accounts.add_key(request.user_name, request.key_id, request.secret)
-    return shapes.AddKeyResult(key_id=new.key_id, secret=new.secret, user=await _find_user(admin, request.user_name))
+    user = await _find_user(admin, request.user_name)
+    return shapes.AddKeyResult(
+        key_id=new.key_id,
+        secret=new.secret,
+        user=user,
+        warnings=check_credential(user.user_name, is_enabled=user.enabled),
+    )
 
 
 async def set_key_enabled(admin: Administrator, request: shapes.SetKeyEnabledRequest) -> shapes.UserResult:
@@ -110,12 +129,18 @@ async def set_key_enabled(admin: Administrator, request: shapes.SetKeyEnabledReq
     user = await _find_owner(admin, request.key_id)
     with suppress(StoreUnavailable):  # The change is made, and must be reported as made.
         user = _add_usage(user, await admin.accounts.read_key_usage())
-    return shapes.UserResult(user=user)
+    warnings = (
+        check_credential(user.user_name, is_enabled=user.enabled)
+        if request.enabled
+        else check_restriction(admin.resources.mode)
+    )
+    return shapes.UserResult(user=user, warnings=warnings)
 
 
-async def drop_key(admin: Administrator, request: shapes.DropKeyRequest) -> None:
+async def drop_key(admin: Administrator, request: shapes.DropKeyRequest) -> shapes.DropResult:
     await _find_owner(admin, request.key_id)
     await admin.accounts.drop_key(request.key_id)
+    return shapes.DropResult(warnings=check_restriction(admin.resources.mode))
 
 
 async def reseal_keys(admin: Administrator, request: shapes.ResealKeysRequest) -> shapes.ResealKeysResult:

@@ -68,6 +68,29 @@ def compose(documents: Sequence[str], names: Mapping[str, Sequence[str]]) -> str
         raise IdentityError(f"The policy can't be used: {error}.") from error
 
 
+def extend(document: str, names: Mapping[str, Sequence[str]]) -> str:
+    """Builds a policy as `compose` does, of a document that may be empty. Where the document has a statement that a
+    short form made earlier, the names are added to that one. So the same names a second time change nothing."""
+    policy, addition = compose([document] if document else [], {}), compose([], names)
+    if not addition or policy in ("", NO_ACCESS):
+        return addition or policy
+    statements = list(parser.decode(policy)[1])
+    for new in parser.decode(addition)[1]:
+        if not any(_merge_into(old, new) for old in statements):
+            statements.append(new)
+    return compose([json.dumps({"Statement": statements})], {})
+
+
+def _merge_into(old: parser.Json, new: parser.Json) -> bool:
+    """Adds the resources or the actions of `new` to `old`, if the two differ in nothing else. Returns whether it
+    did."""
+    for member in ("Resource", "Action"):
+        if isinstance(old.get(member), list) and {**old, member: new[member]} == new:
+            old[member] = list(dict.fromkeys([*old[member], *new[member]]))
+            return True
+    return False
+
+
 def _has_newer_conditions(text: str) -> bool:
     """Returns whether 0.5.0 refused the policy's conditions."""
     return any(

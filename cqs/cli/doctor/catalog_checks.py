@@ -3,6 +3,7 @@ settings, which need not be the running server's."""
 
 from collections.abc import Iterator, Sequence
 
+from cqs.auth.no_effect import check_role
 from cqs.auth.policy.lint import check_resource_policy, check_user_policy
 from cqs.auth.policy.parser import read_stored
 from cqs.auth.topics import MISSING, SERVICE, find_problem, may_call
@@ -77,7 +78,7 @@ def check_policies(stored: Catalogued, mode: Mode, home: str) -> Iterator[Findin
     accounts = {home, *(one.account_id for one in stored.identities.accounts)}
     accounts |= {one.account for one in stored.queues} | {one.account for one in stored.topics}
     for user in users:
-        for text in check_user_policy(user.policy, user.account, accounts):
+        for text in check_user_policy(user.policy, user.account, accounts) + check_role(user.role, user.policy):
             yield warning(f"user {user.name}", text, "correct it with `cqs user policy`, or in the users file")
     if mode is Mode.OPEN and (restricted := [user.name for user in users if user.policy]):
         text = f'with auth = "open", no policy of a user holds, such as that of {restricted[0]}'

@@ -12,6 +12,8 @@ import msgspec
 WINDOW_MS = 60_000
 """A message belongs to the window of this length in which it was sent."""
 
+DEFAULT_TITLE = "audit"
+"""The title of a batch audit that was given none."""
 MISSING_FILE = "missing.csv"
 """The file beside a batch audit's report that lists all lost and undecided messages, if there are any."""
 

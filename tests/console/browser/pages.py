@@ -42,7 +42,7 @@ MORE = (
 
 def concrete(path: str, message: str) -> str:
     """Returns the path with real names filled in; "" if there is no such thing."""
-    if "{job}" in path or path in ("/moves/task", "/users/{user}"):
+    if "{job}" in path or "{user}" in path or path == "/moves/task":
         return ""
     values = {
         "{account}": ACCOUNT,
@@ -68,6 +68,7 @@ def list_paths(eye: Eye) -> dict[str, str]:
     change = eye.open(f"/t/{ACCOUNT}/events").get_by_role("link", name="Change", exact=True).first
     paths = {"subscription": str(change.get_attribute("href")).removeprefix("/ADMIN")}
     paths["kept"] = paths["subscription"].replace("/subscription", "/kept")
+    paths["unsubscribe"] = paths["subscription"].replace("/subscription", "/unsubscribe")
     for path in filter(None, (*(concrete(one, message) for one in PATHS), *MORE)):
         name = path.split("?")[0].strip("/").replace("/", "-").replace(message, "message").replace(f"q-{ACCOUNT}-", "")
         variant = path.partition("?")[2].replace("=", "-").replace("&", "-")[:40]

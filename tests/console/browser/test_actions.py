@@ -237,14 +237,11 @@ def test_a_policy_is_built_checked_and_tried(eye: Eye, sqs: Any) -> None:
     page.get_by_label("Accounts").fill("111122223333")
     page.get_by_label("SendMessage", exact=True).check()
     page.get_by_role("button", name="Add", exact=True).click()
-    expect(flash(page)).to_have_text("partner is in effect.")
+    expect(flash(page)).to_contain_text("partner was added. But it has no effect")
 
-    page.get_by_label("Who").fill("111122223333/alice")
+    page.get_by_label("Who").fill("111122223333")
     page.get_by_role("button", name="Ask").click()
-    expect(page.locator("#verdict")).to_contain_text("Yes, arn:aws:iam::111122223333:user/alice may SendMessage")
-    page.get_by_label("Does what").select_option("PurgeQueue")
-    page.get_by_role("button", name="Ask").click()
-    expect(page.locator("#verdict")).to_contain_text("No.")
+    expect(page.locator("#verdict")).to_contain_text("No policy in force lets 111122223333 see this queue")
 
     page.get_by_role("button", name="Remove partner").click()
     expect(flash(page)).to_have_text("partner was removed.")

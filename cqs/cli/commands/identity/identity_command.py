@@ -113,3 +113,9 @@ def confirmed_password(is_from_input: bool) -> str:
 
 def _is_terminal() -> bool:
     return sys.stdin.isatty()
+
+
+def show_warnings(warnings: list[str]) -> None:
+    """Prints the warnings about a change to standard error."""
+    for text in warnings:
+        click.echo(f"cqs: warning: {escape_text(text)}", err=True)

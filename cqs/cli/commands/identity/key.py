@@ -3,11 +3,17 @@
 import click
 
 from cqs.cli.commands.group import AliasedGroup
-from cqs.cli.commands.identity.identity_command import WHERE, IdentitySession, cells, identity_command, moment
+from cqs.cli.commands.identity.identity_command import (
+    WHERE,
+    IdentitySession,
+    cells,
+    identity_command,
+    moment,
+    show_warnings,
+)
 from cqs.cli.commands.parameters import read_secret
 from cqs.cli.commands.server_command import confirmed
 from cqs.shapes import identities as shapes
-from cqs.shapes.shape import Output
 from cqs.util.plural import counted
 
 _TITLES = ("key id", "user", "account", "enabled", "created", "last used")
@@ -30,6 +36,7 @@ def add(session: IdentitySession, user: str, key_id: str, is_from_input: bool) -
     if is_from_input and not secret:
         raise click.UsageError("--secret-stdin: there is no secret on standard input")
     new = session.call(shapes.AddKeyRequest(user_name=user, key_id=key_id, secret=secret), shapes.AddKeyResult)
+    show_warnings(new.warnings)
     value = {"key_id": new.key_id, "secret": new.secret, "user": user, "account": new.user.account}
     session.report(value, f"AWS_ACCESS_KEY_ID={new.key_id}\nAWS_SECRET_ACCESS_KEY={new.secret}")
     if not session.is_json:
@@ -59,7 +66,7 @@ def enable(session: IdentitySession, key_id: str) -> None:
 @click.option("--yes", is_flag=True, help="Confirm.")
 def delete(session: IdentitySession, key_id: str, yes: bool) -> None:
     confirmed(yes, f"deleting {key_id}")
-    session.call(shapes.DropKeyRequest(key_id=key_id), Output)
+    show_warnings(session.call(shapes.DropKeyRequest(key_id=key_id), shapes.DropResult).warnings)
     session.report({"key_id": key_id, "deleted": True}, f"{key_id} is gone.")
 
 
@@ -80,6 +87,7 @@ def reseal(session: IdentitySession) -> None:
 
 def _set_enabled(session: IdentitySession, key_id: str, is_enabled: bool) -> None:
     done = session.call(shapes.SetKeyEnabledRequest(key_id=key_id, enabled=is_enabled), shapes.UserResult)
+    show_warnings(done.warnings)
     _show(session, [done.user], key_id)
 
 

@@ -152,8 +152,6 @@ class _Data:
                         click.echo(
                             f"cqs: no master_key is given, so only a server with {folder} can use the key", err=True
                         )
-                if getattr(request, "policy", "") and config.security.auth == "open":
-                    click.echo("cqs: a policy takes effect only on a server with auth signed or enforced", err=True)
                 change_log = ChangeLog(folder / FOLDER, clock, log, table)
                 return await admin_socket.perform(accounts, change_log, read_backend(backend, config), call)
         except DataInUse as error:

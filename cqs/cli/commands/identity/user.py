@@ -16,14 +16,14 @@ from cqs.cli.commands.identity.identity_command import (
     confirmed_password,
     identity_command,
     moment,
+    show_warnings,
 )
 from cqs.cli.commands.no_effect import warn_of_no_effect
 from cqs.cli.commands.retired import retired_flag
 from cqs.cli.commands.server_command import confirmed
 from cqs.model.identity import Role
 from cqs.shapes import identities as shapes
-from cqs.shapes.shape import Output, Shape
-from cqs.util.terminal import escape_text
+from cqs.shapes.shape import Shape
 from cqs.util.text import decode_text, read_all
 
 
@@ -124,7 +124,7 @@ def enable(session: IdentitySession, name: str) -> None:
 @click.option("--yes", is_flag=True, help="Confirm.")
 def delete(session: IdentitySession, name: str, yes: bool) -> None:
     confirmed(yes, f"deleting {name} and its keys")
-    session.call(shapes.DropUserRequest(user_name=name), Output)
+    show_warnings(session.call(shapes.DropUserRequest(user_name=name), shapes.DropResult).warnings)
     session.report({"user": name, "deleted": True}, f"{name} is gone, and its keys.")
 
 
@@ -195,8 +195,7 @@ def can(session: IdentitySession, name: str, action: str, resource: str, source_
 
 def _change(session: IdentitySession, request: Shape) -> None:
     done = session.call(request, shapes.UserResult)
-    for text in done.warnings:
-        click.echo(f"cqs: warning: {escape_text(text)}", err=True)
+    show_warnings(done.warnings)
     shown = _describe_user(done.user)
     session.show(shown, list(shown), [cells(shown)])
 

@@ -342,3 +342,20 @@ def test_the_setting_that_kept_removed_keys_is_refused_with_the_reason(run, flag
     refused = run("config", *flags, **variables)
 
     assert refused.exit_code and "is always disabled" in f"{refused.output} {refused.exception}"
+
+
+def test_a_change_without_effect_is_made_with_a_warning(run):
+    added = run("user", "add", "shop", "--role", "read_only", "--send", "orders", CQS_AUTH="signed")
+    assert "warning: the policy's Allow of SendMessage has no effect" in added.stderr
+    assert "warning" not in run("user", "disable", "shop", CQS_AUTH="signed").stderr
+    assert "no effect while the user shop is disabled" in run("key", "add", "shop", "--id", "KEY").stderr
+
+    for command in ("key disable KEY", "key delete KEY --yes", "user disable shop", "user delete shop --yes"):
+        done = run(*command.split())
+        assert done.exit_code == 0 and "warning: this has no effect on calls to the API" in done.stderr, command
+
+
+def test_a_dot_segment_is_no_user_name(run):
+    refused = run("user", "add", "..", "--role", "operator")
+
+    assert refused.exit_code != 0 and "is not a valid user name" in f"{refused.exception}{refused.stderr}"

@@ -1,0 +1,98 @@
+"""Users and keys in a real browser: passwords, confirmations, warnings, and the test of a policy."""
+
+import pytest
+from playwright.sync_api import expect
+
+from tests.console.browser.world import ACCOUNT, client
+from tests.sdk.server_process import ServerProcess
+from tests.support.needs import needs
+
+pytestmark = [needs("chromium"), pytest.mark.extended]
+
+PASSWORD, NEW = "correct horse battery", "a much better password"
+
+
+@pytest.fixture
+def fresh(tmp_path):
+    """An open server without users. If requested before `look`, it outlives the pages."""
+    running = ServerProcess(tmp_path / "data")
+    running.start()
+    yield running
+    assert running.stop() == 0
+    assert "console_failed" not in running.log
+
+
+def add_user(eye, name, role, password=""):
+    page = eye.open("/users")
+    page.get_by_label("Name").fill(name)
+    page.get_by_label("Role").select_option(role)
+    page.get_by_label("Console password").fill(password)
+    page.get_by_role("button", name="Add user").click()
+    return page
+
+
+def log_in(page, user, password):
+    page.get_by_label("User").fill(user)
+    page.get_by_label("Password").fill(password)
+    page.get_by_role("button", name="Log in").click()
+
+
+def test_an_administrator_is_told_what_a_change_really_does(fresh, look):
+    eye = look(base=fresh.url)
+    eye.expect("422")
+    client(fresh.url).create_queue(QueueName="orders")
+    expect(add_user(eye, "..", "operator").locator("main")).to_contain_text("is not a valid user name")
+    page = add_user(eye, "shop", "operator")
+    flash = page.locator("main > .note")
+    for told in ("shop has a new policy now.", "Nothing had changed."):
+        page.get_by_label("Send", exact=True).fill("orders")
+        page.get_by_role("button", name="Save policy").click()
+        expect(flash).to_contain_text(told)
+
+    page.get_by_role("button", name="New key").click()
+    page.get_by_role("button", name="Disable AKIA").click()
+    expect(page.locator("main > .note.flight")).to_contain_text("no effect on calls to the API")
+    page.get_by_role("link", name="Delete AKIA").click()
+    expect(page.get_by_role("button", name="Delete key")).to_be_disabled()
+    eye.picture("light-1360/delete-key")
+    page.locator("#typed").fill(page.locator("#typed").get_attribute("data-typed"))
+    page.get_by_role("button", name="Delete key").click()
+    expect(flash).to_contain_text("was deleted permanently.")
+
+    eye.open(f"/q/{ACCOUNT}/orders/policy")
+    for who, action, answer in (
+        ("shop", "SendMessage", "Yes."),
+        ("shop", "DeleteQueue", "no identity-based policy allows"),
+        ("nobody", "SendMessage", "has no user 'nobody'"),
+    ):
+        page.get_by_label("Who").fill(who)
+        page.get_by_label("Does what").select_option(action)
+        page.get_by_role("button", name="Ask").click()
+        expect(page.locator("#verdict")).to_contain_text(answer)
+
+
+def test_a_reader_logs_in_on_an_outdated_page_and_changes_the_password(fresh, look):
+    eye = look(base=fresh.url)
+    eye.expect("403")
+    log_in(add_user(eye, "root", "administrator", PASSWORD), "root", PASSWORD)
+    expect(eye.page.locator("h1")).to_have_text("Overview")
+    page = add_user(eye, "reader", "read_only", PASSWORD)
+    expect(page.locator("h1")).to_have_text("reader")
+    page.context.clear_cookies()
+    eye.open("/topics")
+    page.context.clear_cookies()
+
+    log_in(page, "reader", PASSWORD)
+    expect(page.get_by_role("alert")).to_contain_text("This page was out of date")
+    log_in(page, "reader", PASSWORD)
+    expect(page.locator("h1")).to_have_text("Topics")
+
+    page.locator(".who summary").click()
+    eye.picture("light-1360/user-menu")
+    page.get_by_role("link", name="Change your password").click()
+    page.get_by_label("Current password").fill(PASSWORD)
+    page.get_by_label("New password", exact=True).fill(NEW)
+    page.get_by_label("Repeat the new password").fill(NEW)
+    page.get_by_role("button", name="Change password").click()
+    expect(page.get_by_role("status").first).to_contain_text("Your password was changed")
+    expect(page.locator("h1")).to_have_text("Overview")
