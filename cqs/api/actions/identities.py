@@ -59,9 +59,8 @@ async def add_user(admin: Administrator, request: shapes.AddUserRequest) -> shap
 async def add_restricted_user(admin: Administrator, request: shapes.AddRestrictedUserRequest) -> shapes.UserResult:
     account, role = _choose_account(admin, request.account), _parse_role(request.role)
     user = await admin.accounts.add_user(request.user_name, account, role, policy=request.policy)
-    warnings = await admin.accounts.check_policy(user.policy, account) + check_rights(
-        role, user.policy, admin.resources.mode
-    )
+    warnings = await admin.accounts.check_policy(user.policy, account)
+    warnings += check_rights(role, user.policy, admin.resources.mode)
     return shapes.UserResult(user=_to_entry(user, []), warnings=warnings)
 
 
@@ -71,9 +70,8 @@ async def set_user_policy(admin: Administrator, request: shapes.SetUserPolicyReq
         raise IdentityError("Give either a Policy, or FullAccess to let the user do all that its role allows.")
     await admin.accounts.set_policy(request.user_name, request.policy)
     user = await _find_user(admin, request.user_name)
-    warnings = await admin.accounts.check_policy(user.policy, user.account) + check_rights(
-        Role(user.role), user.policy, admin.resources.mode
-    )
+    warnings = await admin.accounts.check_policy(user.policy, user.account)
+    warnings += check_rights(Role(user.role), user.policy, admin.resources.mode)
     return shapes.UserResult(user=user, warnings=warnings)
 
 
@@ -86,9 +84,8 @@ async def set_password(admin: Administrator, request: shapes.SetPasswordRequest)
     await _find_user(admin, request.user_name)
     await admin.accounts.set_password(request.user_name, request.password)
     user = await _find_user(admin, request.user_name)
-    return shapes.UserResult(
-        user=user, warnings=check_credential(user.user_name, is_enabled=user.enabled) if request.password else []
-    )
+    warnings = check_credential(user.user_name, is_enabled=user.enabled) if request.password else []
+    return shapes.UserResult(user=user, warnings=warnings)
 
 
 async def set_role(admin: Administrator, request: shapes.SetRoleRequest) -> shapes.UserResult:
@@ -115,12 +112,8 @@ async def add_key(admin: Administrator, request: shapes.AddKeyRequest) -> shapes
     await _find_user(admin, request.user_name)
     new = await admin.accounts.add_key(request.user_name, request.key_id, request.secret)
     user = await _find_user(admin, request.user_name)
-    return shapes.AddKeyResult(
-        key_id=new.key_id,
-        secret=new.secret,
-        user=user,
-        warnings=check_credential(user.user_name, is_enabled=user.enabled),
-    )
+    warnings = check_credential(user.user_name, is_enabled=user.enabled)
+    return shapes.AddKeyResult(key_id=new.key_id, secret=new.secret, user=user, warnings=warnings)
 
 
 async def set_key_enabled(admin: Administrator, request: shapes.SetKeyEnabledRequest) -> shapes.UserResult:
@@ -129,12 +122,9 @@ async def set_key_enabled(admin: Administrator, request: shapes.SetKeyEnabledReq
     user = await _find_owner(admin, request.key_id)
     with suppress(StoreUnavailable):  # The change is made, and must be reported as made.
         user = _add_usage(user, await admin.accounts.read_key_usage())
-    warnings = (
-        check_credential(user.user_name, is_enabled=user.enabled)
-        if request.enabled
-        else check_restriction(admin.resources.mode)
-    )
-    return shapes.UserResult(user=user, warnings=warnings)
+    if request.enabled:
+        return shapes.UserResult(user=user, warnings=check_credential(user.user_name, is_enabled=user.enabled))
+    return shapes.UserResult(user=user, warnings=check_restriction(admin.resources.mode))
 
 
 async def drop_key(admin: Administrator, request: shapes.DropKeyRequest) -> shapes.DropResult:

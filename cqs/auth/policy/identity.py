@@ -85,8 +85,9 @@ def _merge_into(old: parser.Json, new: parser.Json) -> bool:
     """Adds the resources or the actions of `new` to `old`, if the two differ in nothing else. Returns whether it
     did."""
     for member in ("Resource", "Action"):
-        if isinstance(old.get(member), list) and {**old, member: new[member]} == new:
-            old[member] = list(dict.fromkeys([*old[member], *new[member]]))
+        present, added = old.get(member), new[member]
+        if isinstance(present, list) and isinstance(added, list) and {**old, member: added} == new:
+            old[member] = list(dict.fromkeys(present + added))
             return True
     return False
 
