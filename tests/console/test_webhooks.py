@@ -126,8 +126,8 @@ async def test_a_subscription_says_how_many_copies_go_with_it(desk):
     engine = desk.bench.engine
     topic = await make_topic(engine, "events", {})
     webhook = await subscribe(engine, topic, URL)
-    path = f"{EVENTS}/subscription?id={webhook.id}"
-    assert "discards" not in (await desk.get(path)).words
+    path = f"{EVENTS}/unsubscribe?id={webhook.id}"
+    assert "gives up" not in (await desk.get(path)).words
 
     await fail(engine, topic, webhook)
     assert "Unsubscribing gives up 1 waiting copy" in (await desk.get(path)).words

@@ -344,9 +344,11 @@ def test_the_setting_that_kept_removed_keys_is_refused_with_the_reason(run, flag
     assert refused.exit_code and "is always disabled" in f"{refused.output} {refused.exception}"
 
 
-def test_a_change_without_effect_is_made_with_a_warning(run):
+def test_a_change_without_effect_is_made_with_a_warning(run, folder):
     added = run("user", "add", "shop", "--role", "read_only", "--send", "orders", CQS_AUTH="signed")
     assert "warning: the policy's Allow of SendMessage has no effect" in added.stderr
+    ((level, text),) = doctor("--data-dir", str(folder), "--auth", "signed").about("user shop")
+    assert level == "warning" and text in added.stderr
     assert "warning" not in run("user", "disable", "shop", CQS_AUTH="signed").stderr
     assert "no effect while the user shop is disabled" in run("key", "add", "shop", "--id", "KEY").stderr
 
