@@ -222,4 +222,4 @@ async def _refuse(context: RequestContext, route: Action, form: Form, error: Cqs
 
 def _path_target(context: RequestContext) -> str:
     account, name = context.parts.get("account", ""), context.parts.get("queue") or context.parts.get("topic")
-    return f"{account}/{name}" if name else context.parts.get("user", "")
+    return f"{account}/{name}" if name else context.path_user

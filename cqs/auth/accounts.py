@@ -25,6 +25,7 @@ from cqs.model.features import IDENTITY_POLICIES, Feature, require_nothing
 from cqs.model.identity import (
     ACCOUNT_ID,
     DEFAULT_ACCOUNT,
+    DOT_SEGMENTS,
     KEY_ID,
     USER_NAME,
     AccessKey,
@@ -205,6 +206,8 @@ class Accounts:
         """Returns a checked user, not stored yet."""
         if not USER_NAME.fullmatch(name):
             raise IdentityError(f"{name!r} is not a valid user name: use 1 to 64 letters, digits and + = , . @ _ -")
+        if name in DOT_SEGMENTS:
+            raise IdentityError(f"{name!r} is not a valid user name, since it can't be part of a URL: choose another.")
         check_restricted(policy, role, password_hash)
         return User(
             name=name,
@@ -290,6 +293,23 @@ class Accounts:
         in any more."""
         kept = await self.passwords.hash(password) if password else ""
         await self._change_user(name, lambda user: without_sessions(user, password_hash=kept))
+
+    async def change_password(self, user: User, password: str) -> User:
+        """Replaces the password of a user who has just given the current one, and ends its sessions. Returns the user
+        as changed. A change of the user since that check wins, or the old password could undo a reset:
+
+            the user          old password is right ──────────────────► change_password: refused
+            an administrator                         set_password
+        """
+        kept = await self.passwords.hash(password)
+
+        def change(present: User) -> User:
+            if (present.user_id, present.sessions) != (user.user_id, user.sessions):
+                raise IdentityError(f"{user.name!r} has been changed meanwhile: log in again.")
+            return without_sessions(present, password_hash=kept)
+
+        await self._change_user(user.name, change)
+        return change(user)
 
     async def set_role(self, name: str, role: Role) -> None:
         await self._change_user(name, lambda user: without_sessions(user, role=role))

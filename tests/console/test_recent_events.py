@@ -3,6 +3,7 @@
 from cqs.admin.state.history import EVENTS_MAX
 from cqs.admin.state.recent_events import ADDRESSES_MAX, LINKS_MAX, RecentEvents
 from cqs.model import ids
+from cqs.model.message import Message
 from cqs.model.queue import Queue
 from cqs.model.topic import Copy, CopyOutcome, Notification, Published
 from cqs.testing.clock import ManualClock
@@ -21,7 +22,7 @@ def test_large_calls_push_out_old_ones_by_their_number_of_messages():
 
 def test_the_copies_of_a_busy_topic_push_out_older_copies_but_no_move():
     events, publish_id = RecentEvents(ManualClock()), ids.text_of(0)
-    events.link(ids.text_of(1), ids.text_of(2))
+    events.moved(QUEUE, QUEUE, [(1, Message(2, "x", 0))])
     copies = tuple(Copy(None, CopyOutcome.DELIVERED, QUEUE, ids.text_of(10 + n)) for n in range(LINKS_MAX + 1))
 
     events.published(None, [Published(notification=Notification(message="x"), message_id=publish_id, copies=copies)])

@@ -3,11 +3,13 @@
 from cqs.api.actions.extensions import parse_filter
 from cqs.api.context import Context
 from cqs.api.peer_names import translate_arn
+from cqs.api.request import is_from_command
 from cqs.errors import InvalidParameterValue, QueueDoesNotExist
 from cqs.model import limits
 from cqs.model.message_filter import Filter
 from cqs.model.queue import Queue
 from cqs.service.moves import tasks as move_tasks
+from cqs.service.moves.targets import NO_QUEUE, NO_SOURCE
 from cqs.shapes.extensions import RedriveMessagesRequest, RedriveMessagesResult
 from cqs.shapes.move_tasks import (
     CancelMessageMoveTaskRequest,
@@ -69,7 +71,7 @@ async def list_message_move_tasks(context: Context, request: ListMessageMoveTask
     await _authorize(context, source_arn)
     count_max = _within("MaxResults", request.max_results, limits.MOVE_TASKS_LISTED_MAX, absent=1)
     tasks = await move_tasks.listed(context.engine, source_arn, count_max)
-    return ListMessageMoveTasksResult(results=[_entry(task) for task in tasks])
+    return ListMessageMoveTasksResult(results=[_entry(task, is_from_command(context.head)) for task in tasks])
 
 
 async def _authorize(context: Context, source_arn: str) -> Queue | None:
@@ -94,7 +96,10 @@ def _within(parameter: str, value: int | None, value_max: int, *, absent: int) -
     return value
 
 
-def _entry(task: MoveTask) -> ListMessageMoveTasksResultEntry:
+def _entry(task: MoveTask, is_explained: bool) -> ListMessageMoveTasksResultEntry:
+    """Describes a task. Programs compare SQS's own failure codes, so only with `is_explained` does text follow them."""
+    code = task.failure.partition(":")[0]
+    failure = code if code in (NO_QUEUE, NO_SOURCE) and not is_explained else task.failure
     return ListMessageMoveTasksResultEntry(
         task_handle=task.handle if task.status is MoveStatus.RUNNING else None,
         status=task.status.value,
@@ -103,6 +108,6 @@ def _entry(task: MoveTask) -> ListMessageMoveTasksResultEntry:
         max_number_of_messages_per_second=task.rate_max or None,
         approximate_number_of_messages_moved=task.moved,
         approximate_number_of_messages_to_move=task.total,
-        failure_reason=task.failure or None,
+        failure_reason=failure or None,
         started_timestamp=task.started_ms,
     )
