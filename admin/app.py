@@ -34,7 +34,7 @@ from cqs.util.fair_semaphore import Permit
 
 from . import responses
 from .actions import log_in, undo
-from .admission import admit, describe_failure
+from .admission import admit
 from .console import CONSOLE, Console
 from .context import ActionResult, RequestContext
 from .forms.edits import Conflict
@@ -215,9 +215,7 @@ async def _refuse(context: RequestContext, route: Action, form: Form, error: Cqs
         refusal = Refusal(problems, address=responses.read_back_path(context, form))
         form = form.replace(error.fields) if isinstance(error, Conflict) else form
         return await route.retry(replace(context, refusal=refusal), form, reword(error))
-    if context.is_logged_in or isinstance(error, BadInput):
-        return responses.back(context, form, str(error), problems)
-    return responses.back(context, form, describe_failure(context.console, context.request, error))
+    return responses.back(context, form, str(error), problems)
 
 
 def _path_target(context: RequestContext) -> str:

@@ -5,7 +5,7 @@ from cqs.errors import IdentityError
 from cqs.model.identity import Mode, User
 
 from ..context import ActionResult, RequestContext
-from ..forms.parse import BadInput, Form
+from ..forms.parse import Form
 from ..views.users import find_user
 from .warnings import warn
 
@@ -37,8 +37,7 @@ async def drop(context: RequestContext, form: Form) -> ActionResult:
     """Deletes one of the user's access keys, after its id was typed. Raises BadInput, IdentityError, StoreUnavailable,
     OutcomeUnknown."""
     user, key_id = await _own_key(context, form)
-    if form.word("typed") != key_id:
-        raise BadInput(f"Nothing was done: type {key_id!r} to continue.")
+    form.check_typed(key_id)
     accounts = await context.console.accounts.admit(context.viewer.account)
     await accounts.drop_key(key_id)
     result = ActionResult(f"{key_id} was deleted permanently.", context.links.user(user.name))
