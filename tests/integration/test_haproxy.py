@@ -87,7 +87,7 @@ def test_an_abandoned_long_poll_ends_and_takes_no_message(name, is_secure, tmp_p
 @pytest.mark.parametrize("name", FILES)
 def test_clients_read_no_metrics_and_do_not_choose_the_forwarded_scheme_or_host(name, is_secure, tmp_path):
     with serving("--in-memory") as server, balancing(name, server, tmp_path, is_secure) as connect:
-        for path in ("/metrics", "/jmx", "/jmx?qry=*"):
+        for path in ("/metrics", "/jmx", "/jmx?qry=*:*"):
             assert (server.get(path)[0], get_status(connect, path)) == (200, 403)
         for path in ("//metrics", "/%6detrics", "/./metrics", "/ADMIN/../metrics", "http://127.0.0.1/metrics"):
             assert get_status(connect, path) != 200, path

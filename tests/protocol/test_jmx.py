@@ -1,5 +1,9 @@
 """`/jmx`: beans under the names of the CQS paper and their aliases, and as jmx_exporter would write them."""
 
+import json
+
+import pytest
+
 from cqs.model.queue import QueueName
 from cqs.service import queues
 from tests.protocol.measured import measured
@@ -81,7 +85,40 @@ async def test_beans_are_chosen_by_name() -> None:
             "cqs:type=Queue,name=orders.fifo",
         ]
         assert list(await node.beans("?qry=cqs:type=Node")) == ["cqs:type=Node"]
+        assert list(await node.beans("?qry=cqs:type=Node,*")) == ["cqs:type=Node"]
+        assert list(await node.beans("?qry=cqs:name=orders,type=Queue")) == ["cqs:type=Queue,name=orders"]
         assert await node.beans("?qry=java.lang:*") == {}
+
+
+async def test_get_returns_one_attribute() -> None:
+    async with measured() as node:
+        await node.bench.send(node.world.standard, "one")
+        await node.sample()
+
+        beans = await node.beans("?get=cqs:name=orders,*::MessagesInQueue")
+        exported = await node.scrape("/jmx?get=cqs:type=Node::QueueDepth&format=prometheus")
+
+    assert list(beans.values()) == [{"name": "cqs:type=Queue,name=orders", "MessagesInQueue": 1}]
+    assert exported == {"cqs_Node_QueueDepth": 1}
+
+
+@pytest.mark.parametrize(
+    ("query", "status", "words"),
+    [
+        ("qry=orders", 400, "'orders' is not an object name"),
+        ("get=cqs:type=Node", 400, "NAME::ATTRIBUTE"),
+        ("get=cqs:type::QueueDepth", 400, "is not an object name"),
+        ("get=cqs:type=Node::QueueDepth&qry=cqs:*", 400, "not both"),
+        ("get=cqs:type=Node::Colour", 404, "No attribute with name Colour"),
+    ],
+)
+async def test_bad_query_is_refused_with_its_reason(query, status, words) -> None:
+    async with measured() as node:
+        answer = await node.get(f"/jmx?{query}")
+
+    error = json.loads(answer.body)
+    assert (answer.status, error["result"]) == (status, "ERROR")
+    assert words in error["message"]
 
 
 async def test_numbers_have_the_names_that_jmx_exporter_gives_them() -> None:

@@ -17,7 +17,6 @@ A proxy or a tunnel on this machine comes from loopback too, and need not say wh
 
 import asyncio
 from collections.abc import Collection, Iterator, Sequence
-from fnmatch import fnmatchcase
 from functools import partial
 
 import msgspec
@@ -33,7 +32,16 @@ from cqs.service.engine import Engine
 from cqs.telemetry.metrics.collector import exposition, scraped
 from cqs.telemetry.metrics.declarations import STORE_SATURATION, WORKERS
 from cqs.telemetry.metrics.depths import Depth
-from cqs.telemetry.metrics.jmx import Bean, BeanCollector, Facts, as_json, node_bean, queue_bean
+from cqs.telemetry.metrics.jmx import (
+    Bean,
+    BeanCollector,
+    Facts,
+    NoSuchAttribute,
+    as_json,
+    node_bean,
+    parse_query,
+    queue_bean,
+)
 from cqs.telemetry.metrics.timeseries import QUEUE_PEAKS, QUEUE_SUMS, Ring
 from cqs.telemetry.metrics.workers import Share, build_share, gathered, queue_key, together
 from cqs.util.disclosure import has_token, may_see_details
@@ -42,6 +50,7 @@ from cqs.util.socket_owner import find_peer_uid
 _NO_TRAFFIC = Ring(QUEUE_SUMS, QUEUE_PEAKS).recent(0)
 _METRICS, _PUBLIC_METRICS, _SHARE = "metrics", "public-metrics", "share"
 """The queries that workers ask each other."""
+_JSON = "application/json; charset=utf-8"
 _decode = msgspec.msgpack.decode
 
 
@@ -92,14 +101,21 @@ class _Pages:
             return await asyncio.to_thread(scraped, self._engine.metrics, snapshot, accept)
 
     async def jmx(self, request: web.Request) -> web.Response:
-        """Returns the beans whose name matches `qry` (`*` for any text); `format=prometheus`: in the format of
-        jmx_exporter."""
+        """Returns what `qry` or `get` selects of the beans; `format=prometheus`: in the format of jmx_exporter."""
+        try:
+            query = parse_query(request.query.get("qry"), request.query.get("get"))
+        except ValueError as error:
+            return _respond_with_error(400, error)
         workers = self._engine.workers
         shares = [_decode(text, type=Share) for text in (await workers.ask(_SHARE)).values()] if workers.name else []
         async with self._lock:
             depths = await statistics.admitted_depths(self._engine)
             whole = together([await self._share(), *shares])
-            body, content_type = await asyncio.to_thread(self._text_of_beans, request, depths, whole)
+            try:
+                beans = await asyncio.to_thread(query.select, self._beans(depths, whole))
+            except NoSuchAttribute as error:
+                return _respond_with_error(404, error)
+            body, content_type = await asyncio.to_thread(_format_beans, request, beans)
         return _respond(body, content_type)
 
     async def _own_share(self, _: str) -> bytes:
@@ -113,14 +129,6 @@ class _Pages:
         now_s = engine.clock.now_ms() // 1_000
         saturation = engine.metrics.watched().get(STORE_SATURATION, 0.0)
         return await asyncio.to_thread(build_share, engine.metrics, waiting, len(engine.waiters), now_s, saturation)
-
-    def _text_of_beans(self, request: web.Request, depths: Sequence[Depth], whole: Share) -> tuple[bytes, str]:
-        wanted = request.query.get("qry", "*")
-        beans = [bean for bean in self._beans(depths, whole) if fnmatchcase(bean.name, wanted)]
-        if request.query.get("format") != "prometheus":
-            return as_json(beans), "application/json; charset=utf-8"
-        collector = BeanCollector(beans, is_lowercase=request.query.get("lowercase") == "true")
-        return exposition(collector, request.headers.get(hdrs.ACCEPT, ""))
 
     def _beans(self, depths: Sequence[Depth], whole: Share) -> Iterator[Bean]:
         """Returns the node's bean, and those of the queues that have metrics of their own."""
@@ -145,6 +153,13 @@ class _Pages:
                 now_ms=now_ms,
             )
             yield queue_bean(depth.name, facts, whole.buckets.get(key, []))
+
+
+def _format_beans(request: web.Request, beans: Sequence[Bean]) -> tuple[bytes, str]:
+    if request.query.get("format") != "prometheus":
+        return as_json(beans), _JSON
+    collector = BeanCollector(beans, is_lowercase=request.query.get("lowercase") == "true")
+    return exposition(collector, request.headers.get(hdrs.ACCEPT, ""))
 
 
 def _check_origins(origins: Origins) -> Middleware:
@@ -196,5 +211,9 @@ def _refuse(advice: str) -> web.HTTPUnauthorized:
     )
 
 
-def _respond(body: bytes, content_type: str) -> web.Response:
-    return web.Response(body=body, headers={hdrs.CONTENT_TYPE: content_type, hdrs.SERVER: SERVER})
+def _respond(body: bytes, content_type: str, status: int = 200) -> web.Response:
+    return web.Response(body=body, status=status, headers={hdrs.CONTENT_TYPE: content_type, hdrs.SERVER: SERVER})
+
+
+def _respond_with_error(status: int, error: Exception) -> web.Response:
+    return _respond(msgspec.json.encode({"result": "ERROR", "message": str(error)}), _JSON, status)

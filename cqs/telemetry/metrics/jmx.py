@@ -19,6 +19,7 @@ from cqs.cache.holds import Hold
 from cqs.cache.interface import Counts
 from cqs.model.identity import DEFAULT_ACCOUNT
 from cqs.model.queue import QueueName
+from cqs.telemetry.metrics import object_name
 from cqs.telemetry.metrics.declarations import MESSAGE_TIME_BOUNDS
 from cqs.telemetry.metrics.depths import age_s
 from cqs.telemetry.metrics.node import compute_mean_s, hit_ratio
@@ -41,12 +42,14 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Attribute(msgspec.Struct, frozen=True):
-    """Defines one attribute of a bean. `alias`: an older name, published as well."""
+    """Defines one attribute of a bean. `alias`: an older name, published as well. `is_shared`: it describes the whole
+    cluster, so every node reports the same value."""
 
     name: str
     help: str
     read: Callable[[Facts], Value]
     alias: bool = False
+    is_shared: bool = False
 
 
 class Bean(msgspec.Struct, frozen=True):
@@ -61,6 +64,42 @@ class Bean(msgspec.Struct, frozen=True):
         return DOMAIN + ":" + ",".join(f"{key}={value}" for key, value in self.keys.items())
 
 
+class NoSuchAttribute(LookupError):
+    """Says that a bean lacks the attribute which a query asks for."""
+
+
+class Query(msgspec.Struct, frozen=True):
+    """Selects beans by their names, and one attribute of each or all of them."""
+
+    pattern: object_name.NamePattern
+    attribute: str | None = None
+
+    def select(self, beans: Iterable[Bean]) -> list[Bean]:
+        """Returns what is selected of these beans. Raises NoSuchAttribute if a selected bean lacks the attribute."""
+        found = [bean for bean in beans if self.pattern.matches(DOMAIN, bean.keys)]
+        if (name := self.attribute) is None:
+            return found
+        if lacking := next((bean for bean in found if name not in bean.attributes), None):
+            raise NoSuchAttribute(f"No attribute with name {name} was found in {lacking.name}.")
+        return [Bean(bean.keys, {name: bean.attributes[name]}) for bean in found]
+
+
+def parse_query(qry: str | None, get: str | None) -> Query:
+    """Parses the parameters of Hadoop's JMXJsonServlet: `qry` is PATTERN, and `get` is PATTERN::ATTRIBUTE. Raises
+    ValueError with a sentence for the user."""
+    text, attribute = qry or "", None
+    if get is not None:
+        if qry is not None:
+            raise ValueError("Give either qry or get, not both.")
+        text, _, attribute = get.partition("::")
+        if not attribute or "::" in attribute:
+            raise ValueError("Write get as NAME::ATTRIBUTE, such as cqs:type=Node::MessagesInQueue.")
+    try:
+        return Query(object_name.parse(text), attribute)
+    except ValueError as error:
+        raise ValueError(f"{text!r} is not an object name, such as cqs:type=Queue,name=orders: {error}.") from error
+
+
 def _recent(field: str) -> Callable[[Facts], int]:
     return lambda facts: int(facts.recent.get(field, 0))
 
@@ -72,14 +111,15 @@ def _messages(facts: Facts) -> int:
 QUEUE_ATTRIBUTES: tuple[Attribute, ...] = (
     Attribute("CacheHitRatio", "Share of received messages that the cache served; 1 = all.",
               lambda facts: hit_ratio(facts.recent) if facts.recent else 1.0),
-    Attribute("MessagesInQueue", "Messages visible, in flight and delayed.", _messages),
+    Attribute("MessagesInQueue", "Messages visible, in flight and delayed.", _messages, is_shared=True),
     Attribute("OldestMessageAge", "Seconds since the oldest visible or in-flight message was sent; 0 = none.",
-              lambda facts: age_s(facts.counts.oldest_ms, facts.now_ms)),
-    Attribute("HiddenMessages", "Messages in flight.", lambda facts: facts.counts.in_flight),
-    Attribute("VisibleMessages", "Messages available for receiving.", lambda facts: facts.counts.ready),
-    Attribute("DelayedMessages", "Delayed messages that are not available yet.", lambda facts: facts.counts.delayed),
+              lambda facts: age_s(facts.counts.oldest_ms, facts.now_ms), is_shared=True),
+    Attribute("HiddenMessages", "Messages in flight.", lambda facts: facts.counts.in_flight, is_shared=True),
+    Attribute("VisibleMessages", "Messages available for receiving.", lambda facts: facts.counts.ready, is_shared=True),
+    Attribute("DelayedMessages", "Delayed messages that are not available yet.",
+              lambda facts: facts.counts.delayed, is_shared=True),
     Attribute("HeldBackBy", "The limits that are 1 in `cqs_queue_held_back`, as text with commas between them.",
-              lambda facts: ",".join(hold for hold, is_held in facts.holds.items() if is_held)),
+              lambda facts: ",".join(hold for hold, is_held in facts.holds.items() if is_held), is_shared=True),
     Attribute("Redeliveries", "Deliveries after a message's first.", _recent("redelivered")),
     Attribute("MeanWaitTime", "Mean seconds from send to first receive, without any delay.",
               lambda facts: compute_mean_s(facts.recent, "waited_ms", "first_receives")),
@@ -91,9 +131,9 @@ QUEUE_ATTRIBUTES: tuple[Attribute, ...] = (
     Attribute("RecentNumberOfReceives", "Messages delivered to receivers.", _recent("received"), True),
     Attribute("RecentNumberOfEmptyReceives", "Receives that returned no message.", _recent("empty_receives"), True),
     Attribute("NumberOfMessagesDeleted", "Messages deleted.", _recent("deleted"), True),
-    Attribute("QueueDepth", "The same as MessagesInQueue.", _messages, True),
+    Attribute("QueueDepth", "The same as MessagesInQueue.", _messages, True, is_shared=True),
     Attribute("OldestAvailableMessageTS", "When the oldest visible message was sent, Unix time in ms; 0 = none.",
-              lambda facts: facts.counts.head_ms or 0, True),
+              lambda facts: facts.counts.head_ms or 0, True, is_shared=True),
     Attribute("NumberOfLongPollReceivesForQueue", "Long polls waiting on this node.",
               lambda facts: facts.waiting, True),
 )  # fmt: skip

@@ -15,9 +15,10 @@ def as_markdown() -> str:
     for one in dict.fromkeys((*QUEUE_ATTRIBUTES, *NODE_ATTRIBUTES)):
         only = "" if one in QUEUE_ATTRIBUTES else " (Node)"
         only += "" if one in NODE_ATTRIBUTES else " (Queue)"
-        parts.append(f"| `{one.name}`{'†' * one.alias}{only} | {one.help} |\n")
-    parts += [f"| `{name}` (Queue) | {text} |\n" for name, text in HISTOGRAMS.items()]
-    parts += [f"| `{name}`{'†' * (name in COMPOSITE_ALIASES)} (Node) | {text} |\n" for name, text in COMPOSITES.items()]
+        parts.append(f"| `{one.name}`{'†' * one.alias}{only} | {'cluster' if one.is_shared else 'node'} | {one.help} |\n")
+    parts += [f"| `{name}` (Queue) | node | {text} |\n" for name, text in HISTOGRAMS.items()]
+    for name, text in COMPOSITES.items():
+        parts.append(f"| `{name}`{'†' * (name in COMPOSITE_ALIASES)} (Node) | node | {text} |\n")
     return "".join(parts)
 
 
@@ -84,9 +85,9 @@ explains the terms. A server that checks keys asks other machines for a
 Names that end in `_total` are counters, histograms are marked, and all others are gauges. Labels are shown in braces,
 and the equivalent CloudWatch metric in parentheses.
 
-At most `queue_series` queues get their own series; the rest count as `queue="_other"`. A deleted queue keeps its series
-for at least ten minutes. If a node has several `workers`, one scrape returns the series of all these processes. Add
-them up with `sum without (worker)`.
+At most `queue_series` queues get their own series; the rest count as `queue="_other"`. A queue that has had neither
+messages nor traffic for ten minutes gives up its series when a queue with messages or traffic needs them. If a node has
+several `workers`, one scrape returns the series of all these processes. Add them up with `sum without (worker)`.
 """
 
 _TAIL = """
@@ -94,10 +95,22 @@ The standard `process_*` metrics and `python_info` are exported too.
 
 ## JMX-style beans
 
-`GET /jmx` returns Queue and Node beans as JSON, summed over workers. `?qry=cqs:type=Queue,name=*` filters them;
-`?format=prometheus` uses jmx_exporter's names, optionally with `&lowercase=true`. Traffic covers the last ten minutes.
-Names marked † are those of the original CQS, on whose [design](../design/architecture.md#papers) this one builds.
+`GET /jmx` returns Queue and Node beans as JSON, summed over workers. It takes the parameters of Hadoop's `/jmx`, and
+patterns follow the rules of Java's `ObjectName`.
 
-| attribute | meaning |
+| parameter | result |
 |---|---|
+| `?qry=cqs:type=Queue,name=orders` | The bean with exactly these keys, in any order. |
+| `?qry=cqs:name=order*,*` | In a value, `*` is any text and `?` is one character. A `*` of its own allows further keys. |
+| `?get=cqs:type=Node::MessagesInQueue` | One attribute of each matching bean, or status 404 if a bean lacks it. |
+| `?format=prometheus` | The names of jmx_exporter, in lower case with `&lowercase=true`. |
+
+A queue outside the account 000000000000 also has the key `account`. A malformed pattern gets status 400.
+
+Every node reports the attributes that are of the cluster, so read them from one node: a sum would count each message
+once for every node. Counts that are of the node can be summed. Traffic covers the last ten minutes. Names marked † are
+those of the original CQS, on whose [design](../design/architecture.md#papers) this one builds.
+
+| attribute | of the | meaning |
+|---|---|---|
 """
