@@ -134,7 +134,6 @@ class Sampler:
         metrics.depths.sampled_ms = metrics.topics.now_ms = engine.clock.now_ms()
         if len(metrics.depths) > len(uids) or self._samples % SAMPLES_A_HOUSEKEEPING == 0:
             metrics.depths.keep_only(uids)
-            metrics.queues.forget_gone(uids, engine.registry.has, metrics.depths.sampled_ms)
         self._samples += 1
         _admit(engine)
         await self._draw()
@@ -213,15 +212,18 @@ def _peaks(counts: Counts, now_ms: int) -> list[float]:
 
 
 def _admit(engine: Engine) -> None:
-    """Gives series to queues without traffic that hold messages or, if there is room, to all."""
-    table = engine.metrics.queues
-    if table.has_room_for(len(engine.registry)):
-        for queue in engine.registry:
-            table.meet(queue)
-        return
-    for depth in engine.metrics.depths.held():
-        if depth.uid not in table.by_uid and (queue_now := engine.registry.get(depth.name)) is not None:
-            table.meet(queue_now)
+    """Gives series to the queues that hold messages and, if there is room, to all."""
+    table, registry = engine.metrics.queues, engine.registry
+    held = dict.fromkeys(depth.name for depth in engine.metrics.depths.held())
+    if table.has_room_for(len(registry)):
+        for queue in registry:
+            table.offer(queue.key, registry.has)
+    table.review(held, registry.has, engine.clock.now_ms())
+    for name in held:
+        if table.is_full:
+            break
+        if table.get(name) is None and (full := registry.get(name)) is not None:
+            table.meet(full)
 
 
 async def survey(engine: Engine, queues: Sequence[Queue]) -> list[ShardSummary | None]:

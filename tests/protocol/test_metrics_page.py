@@ -2,6 +2,7 @@
 
 import os
 import re
+from dataclasses import replace
 
 import pytest
 
@@ -146,6 +147,22 @@ async def test_queues_beyond_the_bound_are_one_series_and_nothing_is_lost() -> N
     assert len(sent) == len(visible) == 3
     assert sum(sent.values()) == sum(visible.values()) == 5
     assert told["cqs_messages_visible" + OTHER] == 3
+
+
+async def test_queues_that_were_never_used_give_their_series_to_those_with_messages() -> None:
+    async with measured(NodeMetrics(places=2)) as node:
+        await node.sample()
+        assert len(node.bench.engine.metrics.queues) == 2
+        await node.bench.send(await node.bench.create("sent-here"), "x")
+        unheard = replace(node.bench, engine=replace(node.bench.engine, listener=node.bench.listener))
+        await unheard.send(await node.bench.create("sent-elsewhere"), "x")
+        await node.sample()
+
+        told = await node.scrape()
+
+    assert told['cqs_messages_sent_total{queue="sent-here"}'] == 1
+    assert told['cqs_messages_visible{queue="sent-elsewhere"}'] == 1
+    assert told["cqs_messages_visible" + OTHER] == 0
 
 
 async def test_queue_with_old_messages_and_no_traffic_has_its_series() -> None:

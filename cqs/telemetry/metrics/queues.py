@@ -1,16 +1,17 @@
 """Keeps the counters of queues. To bound the number of series, only so many queues get a place, which means counters of
 their own. All others are counted together as `_other`.
 
-    first event, or first seen with messages, or room for all ──► own place, if one is free ──► kept
-                                                              └──► `_other`
+    an event, or seen with messages ──► own place, if one is free or spare ──► spare after IDLE_KEPT_MS with neither
+                                    └──► `_other`, until the next review
+    there is room for all queues ─────► own place, which is spare until it is used
 
-Places are permanent. A deleted queue keeps its place and its counts: no counter falls or jumps, and a queue created
-again under the same name continues them. Only when another queue wants a place and none is free, the place of a queue
-that has been gone for GONE_KEPT_MS is reused; its series end there (they do not move to `_other`, where they would look
-like a burst), and its counts stay in the node's totals. With name patterns, half of the places are reserved for queues
-that match one.
+A spare place stays with its queue, even a deleted one, until another queue needs it. So no counter falls or jumps, and
+a queue created again under the same name continues them. When a place is given away, its series end (they do not move
+to `_other`, where they would look like a burst), and its counts stay in the node's totals. With name patterns, half of
+the places are reserved for queues that match one.
 """
 
+from collections import deque
 from collections.abc import Callable, Container, Iterator, Sequence
 from fnmatch import fnmatchcase
 
@@ -30,17 +31,19 @@ class QueueStats:
 
     __slots__ = (
         "account", "arrived", "bodies_from_store", "dead_lettered", "deduplicated", "delete_times", "deleted",
-        "empty_receives", "expired", "from_store", "given_back", "gone_ms", "hidden", "is_fifo", "name", "processing",
-        "purges", "receive_times", "received", "redelivered", "redriven", "refused", "refused_ms", "revealed", "ring",
-        "send_times", "sent", "size_total", "sizes", "waits",
+        "empty_receives", "expired", "from_store", "given_back", "hidden", "is_fifo", "is_used", "kept_until_ms",
+        "name", "processing", "purges", "receive_times", "received", "redelivered", "redriven", "refused", "refused_ms",
+        "revealed", "ring", "send_times", "sent", "size_total", "sizes", "waits",
     )  # fmt: skip
 
     def __init__(self, account: str, name: str) -> None:
         self.account = account
         self.name = name
         self.is_fifo = name.endswith(".fifo")
-        self.gone_ms = 0
-        """When the queue was found to be deleted; 0 = it exists."""
+        self.is_used = False
+        """Whether the queue has had an event since the table's last review."""
+        self.kept_until_ms = 0
+        """The time from which the queue's place is spare."""
         self.ring: Ring | None = None
         """The queue's history for charts. It is created when the queue has traffic or messages."""
         self.sent = self.received = self.deleted = self.empty_receives = self.deduplicated = self.redelivered = 0
@@ -96,7 +99,7 @@ class QueueStats:
 
 
 PLACES = 500
-GONE_KEPT_MS = 600_000
+IDLE_KEPT_MS = 600_000
 OTHER = "_other"
 
 
@@ -108,13 +111,17 @@ class QueueTable:
         self._places = places
         self._patterns = tuple(patterns)
         self._plain_max = places - places // 2 if patterns else places
-        self._plain = 0
         self._by_name: dict[QueueName, QueueStats] = {}
+        self._plain: set[QueueName] = set()
+        """The queues that have a place and match no name pattern."""
         self.by_uid: dict[int, QueueStats] = {}
-        """The counters by queue uid, as the fast path for every event. For a uid that is missing here, call `meet`."""
+        """The counters of the queues met since the last review, by uid, as the fast path for every event. For a uid
+        that is missing here, call `meet`."""
         self.other = QueueStats("", OTHER)
         self._retired = QueueStats("", "")
-        self._now_ms = self._first_gone_ms = 0
+        self._spare_plain: deque[QueueName] = deque()
+        self._spare_matching: deque[QueueName] = deque()
+        """The places that were spare at the last review, in the order in which they are given away."""
 
     def __len__(self) -> int:
         return len(self._by_name)
@@ -128,58 +135,66 @@ class QueueTable:
         return self._by_name.get(name)
 
     def meet(self, queue: Queue) -> QueueStats:
-        """Returns the counters for the queue's events from now on: its own if it has or gets a place, otherwise
+        """Returns the counters for the events of a queue that is in use: its own if it has or gets a place, otherwise
         `other`."""
         stats = self.by_uid.get(queue.uid)
         if stats is None:
-            stats = self.by_uid[queue.uid] = self._by_name.get(queue.key) or self._admit(queue) or self.other
-            stats.gone_ms = 0
+            stats = self.by_uid[queue.uid] = self._by_name.get(queue.key) or self._admit(queue.key) or self.other
+            stats.is_used = True
         return stats
+
+    def offer(self, name: QueueName, is_living: Callable[[QueueName], bool]) -> None:
+        """Gives an idle queue a place that is free, or the spare one of a deleted queue."""
+        if name not in self._by_name:
+            self._admit(name, is_living)
 
     def has_room_for(self, count: int) -> bool:
         """Returns whether that many queues would fit if all of them had a place."""
         return count <= self._plain_max
 
-    def forget_gone(self, uids: Container[int], is_living: Callable[[QueueName], bool], now_ms: int) -> None:
-        """Notes which admitted queues are gone. Call it periodically, with the uids of all existing queues."""
-        self._now_ms = now_ms
-        for uid in [uid for uid in self.by_uid if uid not in uids]:
-            del self.by_uid[uid]
+    @property
+    def is_full(self) -> bool:
+        """Whether no place is free or spare."""
+        return len(self) >= self._places and not (self._spare_plain or self._spare_matching)
+
+    def review(self, held: Container[QueueName], is_living: Callable[[QueueName], bool], now_ms: int) -> None:
+        """Finds the spare places: first those of deleted queues, then those that have been idle longest. Call it every
+        few seconds, with the queues that hold messages."""
+        self.by_uid.clear()  # So each queue's next event calls `meet`.
+        spare = []
         for name, stats in self._by_name.items():
-            stats.gone_ms = 0 if is_living(name) else stats.gone_ms or now_ms
-        self._first_gone_ms = min((stats.gone_ms for stats in self._by_name.values() if stats.gone_ms), default=now_ms)
+            if stats.is_used or name in held:
+                stats.is_used, stats.kept_until_ms = False, now_ms + IDLE_KEPT_MS
+            elif stats.kept_until_ms <= now_ms:
+                spare.append(name)
+        spare.sort(key=lambda name: (is_living(name), self._by_name[name].kept_until_ms))
+        self._spare_plain = deque(name for name in spare if name in self._plain)
+        self._spare_matching = deque(name for name in spare if name not in self._plain)
 
     def total(self, field: str) -> int:
         """Returns the total of all queues ever, including those that have left the table."""
         return int(sum(getattr(stats, field) for stats in (*self, self.other, self._retired)))
 
-    def _admit(self, queue: Queue) -> QueueStats | None:
-        is_wanted = any(fnmatchcase(queue.name, pattern) for pattern in self._patterns)
-        if not is_wanted and self._plain >= self._plain_max and not self._retire(is_wanted=False):
+    def _admit(self, name: QueueName, is_spared: Callable[[QueueName], bool] = lambda _: False) -> QueueStats | None:
+        """Gives the queue a place if there is one, but not that of a queue which `is_spared`."""
+        is_plain = not any(fnmatchcase(name.name, pattern) for pattern in self._patterns)
+        if is_plain and len(self._plain) >= self._plain_max and not self._retire(self._spare_plain, is_spared):
             return None
-        if len(self._by_name) >= self._places and not self._retire(is_wanted=is_wanted):
+        if len(self) >= self._places and not (
+            self._retire(self._spare_plain, is_spared) or self._retire(self._spare_matching, is_spared)
+        ):
             return None
-        stats = self._by_name[queue.key] = QueueStats(queue.account, queue.name)
-        self._plain += not is_wanted
+        stats = self._by_name[name] = QueueStats(name.account, name.name)
+        if is_plain:
+            self._plain.add(name)
         return stats
 
-    def _retire(self, *, is_wanted: bool) -> bool:
-        """Frees the place of the queue that has been gone longest, and returns whether it did. `is_wanted` says that
-        the new queue matches a name pattern. Only then may it take the place of a queue that matched one."""
-        if self._now_ms - self._first_gone_ms < GONE_KEPT_MS:
-            return False
-        gone = [
-            stats
-            for stats in self
-            if stats.gone_ms and self._now_ms - stats.gone_ms >= GONE_KEPT_MS and (is_wanted or self._is_plain(stats))
-        ]
-        if not gone:
-            return False
-        stats = min(gone, key=lambda one: one.gone_ms)
-        del self._by_name[QueueName(stats.account, stats.name)]
-        self._plain -= self._is_plain(stats)
-        self._retired.add(stats)
-        return True
-
-    def _is_plain(self, stats: QueueStats) -> bool:
-        return not any(fnmatchcase(stats.name, pattern) for pattern in self._patterns)
+    def _retire(self, spare: deque[QueueName], is_spared: Callable[[QueueName], bool]) -> bool:
+        """Frees the first of these places that is still unused, and returns whether it did."""
+        while spare and not is_spared(spare[0]):
+            name = spare.popleft()
+            if not self._by_name[name].is_used:
+                self._retired.add(self._by_name.pop(name))
+                self._plain.discard(name)
+                return True
+        return False

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from cqs.model.message import Attribute, Message
 from cqs.model.queue import Queue
 from cqs.telemetry.metrics.listener import MetricsListener
-from cqs.telemetry.metrics.queues import GONE_KEPT_MS, QueueTable
+from cqs.telemetry.metrics.queues import IDLE_KEPT_MS, QueueTable
 
 
 def queue_of(name: str, uid: int, account: str = "000000000000") -> Queue:
@@ -23,8 +23,8 @@ def table_with(*names: str, places: int = 500, patterns: Sequence[str] = ()) -> 
     return table
 
 
-def forget_gone(table: QueueTable, living: Sequence[Queue], now_ms: int) -> None:
-    table.forget_gone({queue.uid for queue in living}, {queue.key for queue in living}.__contains__, now_ms)
+def review(table: QueueTable, living: Sequence[Queue], now_ms: int, held: Sequence[Queue] = ()) -> None:
+    table.review({queue.key for queue in held}, {queue.key for queue in living}.__contains__, now_ms)
 
 
 def names(table: QueueTable) -> list[str]:
@@ -60,10 +60,10 @@ def test_namesake_of_a_deleted_queue_counts_on() -> None:
     table = table_with("a")
     table.meet(queue_of("a", 1)).sent += 3
 
-    forget_gone(table, [], 1_000)
+    review(table, [], 1_000)
     table.meet(queue_of("a", 2)).sent += 1
 
-    assert [(stats.name, stats.sent, stats.gone_ms) for stats in table] == [("a", 4, 0)]
+    assert [(stats.name, stats.sent) for stats in table] == [("a", 4)]
 
 
 def test_same_name_in_two_accounts_is_two_queues() -> None:
@@ -77,8 +77,8 @@ def test_same_name_in_two_accounts_is_two_queues() -> None:
 def test_deleted_queue_keeps_its_place_while_nobody_needs_it() -> None:
     table = table_with("a", places=2)
 
-    forget_gone(table, [], 1_000)
-    forget_gone(table, [queue_of("b", 2)], 1_000 + GONE_KEPT_MS)
+    review(table, [], 1_000)
+    review(table, [queue_of("b", 2)], 1_000 + IDLE_KEPT_MS)
     table.meet(queue_of("b", 2))
 
     assert names(table) == ["a", "b"]
@@ -88,10 +88,10 @@ def test_place_of_a_queue_gone_for_long_is_given_away_and_its_counts_stay_in_the
     table = table_with("a", "b", places=2)
     table.meet(queue_of("a", 1)).sent += 5
     living = queue_of("b", 2)
-    forget_gone(table, [living], 1_000)
+    review(table, [living], 1_000)
 
     early = table.meet(queue_of("c", 3))
-    forget_gone(table, [living], 1_000 + GONE_KEPT_MS)
+    review(table, [living], 1_000 + IDLE_KEPT_MS)
     late = table.meet(queue_of("d", 4))
 
     assert early is table.other
@@ -104,9 +104,47 @@ def test_place_of_a_queue_gone_for_long_is_given_away_and_its_counts_stay_in_the
 def test_uids_of_deleted_queues_are_forgotten() -> None:
     table = table_with("a", "b", "c", places=1)
 
-    forget_gone(table, [queue_of("a", 1)], 1_000)
+    review(table, [], 1_000)
 
-    assert list(table.by_uid) == [1]
+    assert not table.by_uid
+
+
+def test_only_a_queue_without_messages_and_traffic_gives_up_its_place() -> None:
+    table = table_with("full", "busy", "woken", "idle", "late", "later", places=4)
+    living = full, busy, woken, _, late, later = [
+        queue_of(name, uid) for uid, name in enumerate([*names(table), "late", "later"], 1)
+    ]
+    review(table, living, 1_000)
+    assert table.meet(late) is table.other
+
+    table.meet(busy)
+    review(table, living, 1_000 + IDLE_KEPT_MS, held=[full])
+    table.meet(woken)
+
+    assert table.meet(late).name == "late"
+    assert table.meet(later) is table.other
+    assert names(table) == ["full", "busy", "woken", "late"]
+
+
+def test_idle_queue_takes_only_the_place_of_a_deleted_one() -> None:
+    table, living = table_with("a", "gone", places=2), [queue_of(name, uid) for uid, name in enumerate("abc", 3)]
+    for now_ms in (1_000, 1_000 + IDLE_KEPT_MS):
+        review(table, living, now_ms)
+
+    for queue in living:
+        table.offer(queue.key, {one.key for one in living}.__contains__)
+
+    assert names(table) == ["a", "b"]
+
+
+def test_reserved_places_stay_reserved_while_they_are_spare() -> None:
+    table = table_with("a", "orders-1", places=2, patterns=["orders-*"])
+    living = [queue_of("a", 1), queue_of("orders-1", 2)]
+    for now_ms in (1_000, 1_000 + IDLE_KEPT_MS):
+        review(table, living, now_ms, held=living[:1])
+
+    assert table.meet(queue_of("b", 3)) is table.other
+    assert table.meet(queue_of("orders-2", 4)).name == "orders-2"
 
 
 def test_sizes_count_attributes_and_bytes() -> None:
