@@ -203,7 +203,8 @@ async def _run_action(context: RequestContext, route: Action, form: Form) -> web
     if route.is_logged:
         log_items = outcome.log_items or noted or [Change(outcome.target or _path_target(context), outcome.detail)]
         await responses.log(context, route.name, *log_items)
-    return responses.redirect_after(context, outcome)
+    path = responses.find_return_path(context, form, outcome.path)
+    return responses.redirect_after(context, outcome._replace(path=path))
 
 
 def _path_target(context: RequestContext) -> str:

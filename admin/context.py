@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import NamedTuple
+from urllib.parse import urlsplit
 
 from aiohttp import web
 
@@ -13,6 +14,7 @@ from cqs.model.queue import Queue, QueueName
 from cqs.telemetry.changes.notes import Change
 
 from .console import Console
+from .render import return_paths
 from .render.links import PREFIX, Links, read_base_path
 from .security.forwarded import client_address, is_secure, read_forwarded
 from .security.roles import Viewer, make_viewer
@@ -182,6 +184,17 @@ class RequestContext:
             if value not in ("", None):
                 query[name] = value
         return self.links.to(path or self.request.rel_url.raw_path.removeprefix(PREFIX), query)
+
+    @property
+    def came_from(self) -> str:
+        """The URL of the console's page that led here, if it has a query to keep; otherwise ""."""
+        try:
+            before = urlsplit(self.request.query.get(return_paths.FIELD) or self.request.headers.get("Referer", ""))
+        except ValueError:
+            return ""
+        url = f"{before.path}?{before.query}"
+        is_other = before.path != urlsplit(self.here()).path
+        return url if before.query and is_other and self.links.is_ours(url) else ""
 
     def page(self, template: str, *, status: int = 200, **values: object) -> web.Response:
         """Renders the page or, for a refresh, only the part that changes. The header X-CQS-Console tells the page's

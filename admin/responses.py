@@ -3,6 +3,7 @@
 from collections.abc import Awaitable, Callable
 
 from aiohttp import web
+from yarl import URL
 
 from cqs.errors import AccessDenied, CqsError
 from cqs.telemetry.changes.log import Actor, Via
@@ -12,6 +13,7 @@ from .admission import admit, describe_failure
 from .console import CONSOLE
 from .context import ActionResult, RequestContext
 from .forms.parse import Form
+from .render import return_paths
 from .security.session import AGE_MS_MAX, COOKIE, FLASH_COOKIE, FLASH_MS_MAX, Flash
 
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
@@ -67,13 +69,21 @@ def redirect_after(context: RequestContext, done: ActionResult) -> web.Response:
 
 def back(context: RequestContext, form: Form, text: str) -> web.Response:
     """Redirects to the page with the form, which shows why nothing was done."""
-    return _with_flash(context, redirect(read_back_path(context, form)), Flash(text, is_error=True))
+    path = read_back_path(context, form)
+    if context.links.is_ours(came_from := form.text(return_paths.FIELD)):
+        path = str(URL(path).update_query({return_paths.FIELD: came_from}))
+    return _with_flash(context, redirect(path), Flash(text, is_error=True))
 
 
 def read_back_path(context: RequestContext, form: Form) -> str:
     """Returns the page that a form says it is on, if that is one of ours."""
     wanted = form.text("back")
     return wanted if context.links.is_ours(wanted) else context.links.to("/")
+
+
+def find_return_path(context: RequestContext, form: Form, *wanted: str) -> str:
+    """Returns the URL of whichever of these pages the user came from, with its filter and order; else the first."""
+    return return_paths.choose(wanted, filter(context.links.is_ours, map(form.text, ("back", return_paths.FIELD))))
 
 
 async def log(context: RequestContext, action: str, *log_items: Change) -> None:

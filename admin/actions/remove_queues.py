@@ -14,6 +14,7 @@ from cqs.util.aio import run_concurrently
 from ..context import ActionResult, RequestContext
 from ..forms.parse import BadInput, Form
 from ..render.formats import counted
+from ..responses import find_return_path
 from ..views.confirm import QUEUES_MAX, phrase
 from .undo import schedule
 
@@ -44,6 +45,7 @@ async def _each(context: RequestContext, form: Form, verb: str, permission: str,
     account, engine = form.word("account", context.account), context.console.engine
     only = len(names) == 1 and verb == "purge"
     path = context.links.queue(QueueName(account, names[0])) if only else context.links.to("/queues")
+    path = find_return_path(context, form, path, context.links.to("/queues"))
 
     if context.console.pending_changes.is_on:
         chosen = {name: context.queue_named(QueueName(account, name), permission) for name in names}

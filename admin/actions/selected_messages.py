@@ -12,6 +12,7 @@ from ..context import ActionResult, RequestContext
 from ..forms.parse import BadInput, Form
 from ..forms.queue import read_duration
 from ..render.formats import counted
+from ..responses import find_return_path
 from .undo import schedule
 
 IDS_PER_LINE = 90
@@ -34,7 +35,8 @@ async def act(context: RequestContext, form: Form) -> ActionResult:
     hide_ms = read_duration(form.word("for"), "Hide for", 0, limits.VISIBILITY_S_MAX) if what is Change.HIDE else 0
     sender_id, pending_changes = context.viewer.caller(queue.account).sender_id, context.console.pending_changes
     is_gone = len(wanted) == 1 and what is not Change.HIDE
-    path = context.links.queue(queue, "messages") if is_gone else _back(context, form, queue)
+    lists = (context.links.queue(queue, page) for page in ("messages", "dead-letters"))
+    path = find_return_path(context, form, *lists) if is_gone else _back(context, form, queue)
     if what is Change.DELETE and pending_changes.is_on:
 
         async def work() -> list[notes.Change]:

@@ -14,6 +14,7 @@ from cqs.cache.interface import NO_REDIS, Counts
 from cqs.model.jobs.worker_report import QUEUE as WORKERS_QUEUE
 from cqs.model.queue import Queue, QueueName
 from cqs.node import saturation
+from cqs.node.dead_letter_queues import is_dead_letter_queue
 from cqs.service.dead_letter_retention import Retention, find_early_expiry
 from cqs.service.shards import status as shard_status
 from cqs.store.coordination import Node
@@ -44,6 +45,9 @@ UNREAD_MS_MAX = 300_000
 DEAD_LETTERED_MAX = 10
 IN_FLIGHT_SHARE_MAX = 0.8
 DANGER, WARNING, NOTICE = 0, 1, 2
+_LOSING, _UNDELIVERED = -2e11, -1e11
+"""The weights of messages that are being lost, and of those that were not delivered. Both come before a mere backlog,
+whose weight is its size or its age in milliseconds."""
 
 
 class Alarm(msgspec.Struct, frozen=True, order=True):
@@ -116,7 +120,7 @@ def find_queue_alarms(context: RequestContext, queue: Queue) -> list[Alarm]:
 def find_trend_alarms(context: RequestContext, trends: Sequence[tuple[Queue, Trend]]) -> Iterator[Alarm]:
     """Yields an alarm for each trend, except the growth of a dead-letter queue, whose messages have their own."""
     for queue, trend in trends:
-        if not (trend.is_growing and context.console.engine.registry.sources(queue, "", 1)):
+        if not (trend.is_growing and is_dead_letter_queue(context.console.engine, queue)):
             yield _build_trend_alarm(context, queue, trend)
 
 
@@ -255,14 +259,14 @@ def _server_alarms(context: RequestContext, problem: str) -> Iterator[Alarm]:
 def _missing_dead_letter_queues(context: RequestContext) -> Iterator[Alarm]:
     for queue in context.console.engine.registry.list_broken_redrives(context.account):
         text = f"{queue.name}: its dead-letter queue is gone, so failing messages are redelivered until they expire."
-        yield Alarm(WARNING, -1.0, text, context.links.queue(queue, "settings"), "Choose another")
+        yield Alarm(WARNING, _UNDELIVERED, text, context.links.queue(queue, "settings"), "Choose another")
 
 
 def _missing_archives(context: RequestContext, queues: Sequence[Queue]) -> Iterator[Alarm]:
     for queue in queues:
         if (key := queue.archive_key) and not context.console.engine.registry.has(key):
             text = f"{queue.name}: its archive {key.name} is gone, so deleted messages are not kept."
-            yield Alarm(DANGER, -1.0, text, context.links.queue(queue, "settings"), "Choose another")
+            yield Alarm(DANGER, _LOSING, text, context.links.queue(queue, "settings"), "Choose another")
 
 
 def find_early_expiries(context: RequestContext, queue: Queue) -> list[Alarm]:
@@ -324,7 +328,7 @@ async def find_topic_alarms(context: RequestContext) -> list[Alarm]:
         name, problem = cut(label, LABEL_MAX), problem.removesuffix(".")
         text = f"can't deliver: {name} {problem}" if problem else f"keeps copies that {name} has refused"
         link = (context.links.topic(topic), "Look") if context.viewer.sees(topic.account) else ("", "")
-        found.append(Alarm(WARNING, -2.0, f"Topic {topic.name} {text}.", *link))
+        found.append(Alarm(WARNING, _LOSING, f"Topic {topic.name} {text}.", *link))
     return found
 
 
@@ -366,15 +370,15 @@ def _queue_alarms(context: RequestContext, depth: Depth) -> Iterator[Alarm]:
     if not (counts.ready or counts.in_flight):
         return
     queue = context.console.engine.registry.get(depth.name)
-    if queue is None or queue.uid != depth.uid or context.console.engine.registry.is_archive(depth.name):
+    if queue is None or queue.uid != depth.uid or depth.is_archive:
         return
     age_ms = context.now_ms - counts.oldest_ms if counts.oldest_ms else 0
     if depth.is_dead_letter and counts.ready:
         yield _dead_letters(context, queue, counts, age_ms)
     if age_ms > RETENTION_SHARE_MAX * depth.retention_ms:
-        left = duration(max(0, depth.retention_ms - age_ms))
-        text = f"{queue.name}: its oldest message expires in {left}, when its retention ends."
-        yield Alarm(DANGER, -float(age_ms), text, context.links.queue(queue, "messages"), "Look")
+        left_ms = max(0, depth.retention_ms - age_ms)
+        text = f"{queue.name}: its oldest message expires in {duration(left_ms)}, when its retention ends."
+        yield Alarm(DANGER, _LOSING + left_ms, text, context.links.queue(queue, "messages"), "Look")
     is_waiting = counts.head_ms is not None and context.now_ms - counts.head_ms > UNREAD_MS_MAX
     ring, is_paused = get_ring(context.console.engine, queue), queue.is_paused(context.now_ms)
     is_failing = queue.uid in context.console.engine.metrics.redeliveries.failing  # Its alarm explains the age.
@@ -422,14 +426,15 @@ def _failed_moves(context: RequestContext) -> Iterator[Alarm]:
             depth = engine.metrics.depths.get(queue.uid)
             if depth is not None and (depth.counts.ready or depth.counts.in_flight):
                 path = context.links.to("/moves/task", handle=task.handle)
-                yield Alarm(WARNING, -2.0, f"{queue.name}: the last move of its messages failed.", path, "See why")
+                text = f"{queue.name}: the last move of its messages failed."
+                yield Alarm(WARNING, _UNDELIVERED, text, path, "See why")
 
 
 def _dead_letters(context: RequestContext, queue: Queue, counts: Counts, age_ms: int) -> Alarm:
     what = counted(counts.ready, "dead letter")
     since = f", the oldest {duration(age_ms)} old" if age_ms else ""
     path = context.links.queue(queue, "dead-letters")
-    return Alarm(WARNING, -float(counts.ready), f"{queue.name}: {what}{since}.", path, "Handle them")
+    return Alarm(WARNING, _UNDELIVERED - counts.ready, f"{queue.name}: {what}{since}.", path, "Handle them")
 
 
 def _is_read(context: RequestContext, queue: Queue) -> bool:

@@ -11,6 +11,7 @@ import msgspec
 
 from cqs.cache.interface import Counts
 from cqs.model.queue import Queue, QueueName
+from cqs.node.dead_letter_queues import is_dead_letter_queue
 from cqs.service.engine import Engine
 from cqs.telemetry.metrics.depths import Depth
 from cqs.telemetry.metrics.timeseries import QUEUE_SUMS, SAMPLE_S, Ring
@@ -195,7 +196,7 @@ def _fits(engine: Engine, queue: Queue, choice: QueueListOptions) -> bool:
 
 def _is_of_kind(engine: Engine, queue: Queue, kind: str) -> bool:
     if kind == "dead_letter":
-        return bool(engine.registry.sources(queue, "", 1))
+        return is_dead_letter_queue(engine, queue)
     if kind == "source":
         return queue.settings.redrive is not None
     if kind == "pool":

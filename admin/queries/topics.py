@@ -7,6 +7,8 @@ internal queue to be sent again.
 
 from collections.abc import Sequence
 from contextlib import suppress
+from heapq import nsmallest
+from itertools import islice
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -47,6 +49,14 @@ class Trouble(NamedTuple):
     topic: TopicName
     label: str
     problem: str
+
+
+class DeadLetterSource(NamedTuple):
+    """Names a subscription whose dead letters a queue gets. `label` is its subscriber's."""
+
+    topic: TopicName
+    subscription_id: str
+    label: str
 
 
 class _Troubled(NamedTuple):
@@ -225,3 +235,28 @@ async def list_feeding(context: RequestContext, queue: Queue) -> Sequence[TopicN
         "topics by queue", index, is_fresh=False, weigh=lambda found: _NAME_BYTES * sum(map(len, found.values()))
     )
     return [key for key in by_queue.get(queue.key, ()) if context.viewer.sees(key.account)]
+
+
+def list_dead_letter_topics(context: RequestContext, queue: Queue, limit: int) -> list[TopicName]:
+    """Returns the first topics, of those that the viewer sees, whose subscriptions' dead letters the queue gets."""
+    found = context.console.engine.topics.dead_letter_queues.get_topics(queue.key)
+    return nsmallest(limit, (key for key in found if context.viewer.sees(key.account)))
+
+
+async def list_dead_letter_sources(context: RequestContext, queue: Queue, limit: int) -> list[DeadLetterSource]:
+    """Returns the first subscriptions whose dead letters the queue gets. It leaves out the topics that can't be read,
+    or not by the viewer."""
+    found: list[DeadLetterSource] = []
+    for key in list_dead_letter_topics(context, queue, limit):
+        try:
+            if (topic := await topics.find(context.console.engine, key)) is None:
+                continue
+            _authorize(context, topic, READING)
+        except AccessDenied:
+            continue
+        except CqsError:
+            break
+        own = (one for one in topic.subscriptions if name_of_arn(one.dead_letter_arn) == queue.key)
+        for one in islice(own, limit - len(found)):
+            found.append(DeadLetterSource(key, one.id, find_subscriber(context, topic, one).label))
+    return found

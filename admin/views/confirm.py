@@ -37,7 +37,7 @@ async def show(context: RequestContext) -> web.StreamResponse:
             context, *((VERBS[verb], {"QueueUrl": queue_url(context, one)}) for one, _ in shown[:SNIPPETS_MAX])
         ),
         left_out=max(0, len(chosen) - QUEUES_MAX),
-        back=context.links.queue(chosen[0]) if len(chosen) == 1 else context.links.to("/queues"),
+        back=context.came_from or (context.links.queue(chosen[0]) if len(chosen) == 1 else context.links.to("/queues")),
     )
 
 

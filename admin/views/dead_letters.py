@@ -11,6 +11,7 @@ from cqs.cache.interface import State
 from cqs.model.dead_letter_reason import Failure, read_failure
 from cqs.model.limits import MOVE_RATE_MAX
 from cqs.model.queue import Queue, name_of_arn
+from cqs.node.dead_letter_queues import is_dead_letter_queue
 from cqs.service.by_id import Change
 from cqs.service.moves import tasks as move_tasks
 from cqs.service.peek import Peeked, browse
@@ -21,6 +22,7 @@ from ..forms.letter_filter import LetterFilter, read_letter_filter
 from ..queries.dead_letters import Group, Kind, arrived_ms, classify, explain, grouped
 from ..queries.home import read_home_status
 from ..queries.queue_list import QueueListOptions, find
+from ..queries.topics import list_dead_letter_sources, list_dead_letter_topics
 from ..render.paging import paged
 from ..snippets import ELLIPSIS, Snippets, labelled_snippets, queue_url
 from .messages import read_cursor
@@ -56,9 +58,15 @@ async def show_all(context: RequestContext) -> web.StreamResponse:
     rows = await build_rows(context, queues[:QUEUES_MAX])
     registry = context.console.engine.registry
     sources = {row.queue.uid: registry.sources(row.queue, "", 4) for row in rows}
+    topics = {row.queue.uid: list_dead_letter_topics(context, row.queue, 4) for row in rows}
     running = {task.source: task for task in context.console.engine.moves.active()}
     return context.page(
-        "dead_letter_queues.html", rows=rows, sources=sources, running=running, left_out=len(queues) - len(rows)
+        "dead_letter_queues.html",
+        rows=rows,
+        sources=sources,
+        topics=topics,
+        running=running,
+        left_out=len(queues) - len(rows),
     )
 
 
@@ -67,10 +75,19 @@ async def show(context: RequestContext) -> web.StreamResponse:
     queue = context.queue("PeekMessages")
     engine = context.console.engine
     sources = engine.registry.list_origins(queue)[:SOURCES_SHOWN]
+    subscriptions = await list_dead_letter_sources(context, queue, SOURCES_SHOWN)
     if not sources:
         target = engine.registry.dead_letter_queue(queue)
         rows = await build_rows(context, [target] if target is not None else [])
-        return context.page("no_dead_letters.html", queue=queue, tab="dead", target=target, row=next(iter(rows), None))
+        return context.page(
+            "no_dead_letters.html",
+            queue=queue,
+            tab="dead",
+            target=target,
+            row=next(iter(rows), None),
+            subscriptions=subscriptions,
+            is_dead_letter_queue=is_dead_letter_queue(engine, queue),
+        )
     wanted = read_letter_filter(context.query, context.now_ms)
     scanned, after = await context.console.result_cache.get(
         ("letters", queue.storage_id, read_cursor(context), context.query("since"), context.query("until")),
@@ -87,6 +104,7 @@ async def show(context: RequestContext) -> web.StreamResponse:
         tab="dead",
         is_filtering=wanted.is_filtering,
         sources=sources,
+        subscriptions=subscriptions,
         is_archive=any(one.flow and one.flow.archive == queue.name for one in sources),
         groups=_groups(scanned, wanted),
         has_jobs=any(one.kind.task for one in scanned),

@@ -20,12 +20,14 @@ from ..queries.alarms import (
 from ..queries.queue_list import fullest
 from ..queries.trends import list_growing
 from ..render.charts import RANGE_NAMES, parse_range
+from ..render.paging import paged
 from ..snippets import Snippets, snippets
 from ..state.probes import locate_nodes
 from .nodes import list_nodes
-from .queues import build_rows, list_accounts
+from .queues import PAGE_NUMBER_MAX, build_rows, list_accounts
 
 TOP_MAX = 8
+ALARMS_PER_PAGE = 100
 
 
 class Traffic(msgspec.Struct, frozen=True, kw_only=True):
@@ -66,14 +68,18 @@ async def show(context: RequestContext) -> web.StreamResponse:
             *await find_audit_alarms(context),
         ]
     )
+    has_all_alarms = context.query("alarms") == "all"
+    page = context.number("page", 1, 1, PAGE_NUMBER_MAX) if has_all_alarms else 1
+    shown, alarm_pages = paged(alarms, page, ALARMS_PER_PAGE if has_all_alarms else SHOWN_MAX)
     totals = compute_totals(context)
     top = {queue.uid: queue for queue, _ in growing}
     top |= {queue.uid: queue for queue in fullest(context.console.engine, context.account, TOP_MAX)}
     return context.page(
         "overview.html",
         figures=totals,
-        alarms=alarms[:SHOWN_MAX],
-        more_alarms=len(alarms) - SHOWN_MAX,
+        alarms=shown,
+        alarm_pages=alarm_pages,
+        has_all_alarms=has_all_alarms,
         rows=await build_rows(context, list(top.values())[:TOP_MAX]),
         has_growing=bool(growing),
         unchecked=unchecked,

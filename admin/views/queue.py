@@ -20,7 +20,7 @@ from ..queries.alarms import find_queue_alarms
 from ..queries.flow import describe_holds, describe_limits
 from ..queries.home import read_home_status
 from ..queries.shards import read_shards
-from ..queries.topics import list_feeding
+from ..queries.topics import list_dead_letter_topics, list_feeding
 from ..render.charts import RANGE_NAMES, parse_range
 from ..snippets import queue_url, snippets
 from .queues import build_rows
@@ -81,6 +81,7 @@ async def show(context: RequestContext) -> web.StreamResponse:
         names=await context.names(),
         waiting=engine.waiters.count(queue.uid),
         sources=engine.registry.sources(queue, "", SOURCES_MAX),
+        source_topics=list_dead_letter_topics(context, queue, SOURCES_MAX),
         archive=queue.archive_key and engine.registry.get(queue.archive_key),
         archive_sources=engine.registry.list_archive_sources(queue)[:SOURCES_MAX],
         topics=(await list_feeding(context, queue))[:SOURCES_MAX],

@@ -10,6 +10,7 @@ from cqs.model import ids
 from cqs.model.queue import Queue, name_of_arn
 from cqs.model.sharding.shard import shard_of
 from cqs.node import statistics
+from cqs.node.dead_letter_queues import is_dead_letter_queue
 
 from ..context import RequestContext
 from ..exports import as_toml, attachment, table
@@ -52,8 +53,7 @@ class Row(msgspec.Struct, frozen=True, kw_only=True):
     deleted: list[float | None]
     dead_letter: str
     """Name of its dead-letter queue, "" = none."""
-    sources: int
-    """How many queues have this one as their dead-letter queue; counts up to 2."""
+    is_dead_letter_queue: bool
 
 
 async def show(context: RequestContext) -> web.StreamResponse:
@@ -109,7 +109,7 @@ def _build_row(context: RequestContext, queue: Queue, summary: ShardSummary | No
         sent=sent,
         deleted=deleted,
         dead_letter=target.name if target is not None else "",
-        sources=len(engine.registry.sources(queue, "", 2)),
+        is_dead_letter_queue=is_dead_letter_queue(engine, queue),
     )
 
 

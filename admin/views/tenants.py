@@ -85,7 +85,7 @@ async def confirm_purge(context: RequestContext) -> web.StreamResponse:
         kind=kind,
         backlog=await find_backlog(context.console.engine, queue, selection),
         typed=name or UNGROUPED,
-        back=context.links.queue(queue, "tenant", tenant=tenant_of(name)),
+        back=context.came_from or context.links.queue(queue, "tenant", tenant=tenant_of(name)),
         snippets=snippets(context, ("PurgeZone", {"QueueUrl": queue_url(context, queue), kind.capitalize(): name})),
     )
 

@@ -108,9 +108,14 @@ class Subscription(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
         return self.is_body_filtered and not (self.filter_policy or self.is_scope_early)
 
     @property
+    def redrive_policy(self) -> str:
+        """Returns the text of its RedrivePolicy, or "" if it has no dead-letter queue."""
+        return self.attributes.get("RedrivePolicy", "")
+
+    @property
     def dead_letter_arn(self) -> str:
         """Returns the ARN of the queue that gets what the endpoint does not take; "" = none."""
-        policy = self.attributes.get("RedrivePolicy")
+        policy = self.redrive_policy
         return str(msgspec.json.decode(policy)["deadLetterTargetArn"]) if policy else ""
 
 

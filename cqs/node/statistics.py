@@ -38,7 +38,7 @@ from cqs.model.queue import Queue, QueueName
 from cqs.model.sharding.server_list import ServerState
 from cqs.model.sharding.shard import shard_of
 from cqs.model.topic import INTERNAL_ACCOUNTS
-from cqs.node import kept_counts, largest_tenants, stalls
+from cqs.node import dead_letter_queues, kept_counts, largest_tenants, stalls
 from cqs.node.ages import AgeFinder
 from cqs.node.failing import FailureFinder
 from cqs.service.counts import add_counts, complete_age
@@ -87,13 +87,14 @@ def compute_totals(engine: Engine) -> Totals:
 
 def build_loops(engine: Engine, failure_finder: FailureFinder) -> list[Loop]:
     """Returns the loops that take samples, measure the event loop's lag, look for stalled queues and for old or
-    failing messages, count kept copies and rank tenants."""
+    failing messages, count kept copies, rank tenants and find the dead-letter queues of subscriptions."""
     return [
         Sampler(engine).build_loop(),
         _build_lag_probe(engine),
         stalls.build_loop(engine),
         failure_finder.build_loop(),
         kept_counts.build_loop(engine),
+        dead_letter_queues.build_loop(engine),
         largest_tenants.build_loop(engine, partial(_reports_depths, engine)),
         AgeFinder(engine, partial(depth_of, engine)).build_loop(),
     ]
@@ -303,14 +304,15 @@ def _combine(shards: Sequence[ShardSummary], is_lost: bool) -> ShardSummary:
 
 def depth_of(engine: Engine, queue: Queue, shards: Sequence[Counts]) -> Depth:
     """Returns the queue's depth in the form that metrics keep, from the counts of its readable shards."""
+    is_dead_letter = dead_letter_queues.is_dead_letter_queue(engine, queue)
     return Depth(
         name=queue.key,
         uid=queue.uid,
         counts=shards[0] if len(shards) == 1 else add_counts(shards),
         shards=tuple(shards),
         retention_ms=queue.settings.retention_ms,
-        is_dead_letter=bool(engine.registry.sources(queue, "", 1)),
-        is_archive=engine.registry.is_archive(queue.key),
+        is_dead_letter=is_dead_letter,
+        is_archive=engine.registry.is_archive(queue.key) and not is_dead_letter,
         is_pool=queue.pool is not None,
         paused_tenants=sum(bool(own.is_paused) for own in queue.pool.tenants.values()) if queue.pool else 0,
     )

@@ -456,7 +456,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $value }} messages in the dead-letter queue {{ $labels.queue }}"
-          description: "They were received too often, and nobody has dealt with them yet."
+          description: "They were received too often, or a subscriber did not take them, and nobody has dealt with them yet."
           runbook: docs/guides/alerts.md#cqsdeadletters
       - alert: CqsDeadLettersGrow
         expr: >-

@@ -275,3 +275,37 @@ async def test_an_account_without_queues_is_welcomed_though_others_have_some(des
     await desk.log_in("stranger")
 
     assert "There is no queue yet." in await words(desk)
+
+
+async def test_the_worst_alarms_come_first_and_a_link_leads_to_the_rest(desk: Desk) -> None:
+    for number in range(110):
+        await desk.bench.send(await desk.bench.create(f"old-{number}"), "one")
+    desk.bench.clock.advance_ms(7_200_000)
+    dead = await desk.bench.create("dead")
+    await desk.bench.create("orders", redrive=Redrive(dead.arn, 3))
+    await desk.bench.send(dead, "one")
+
+    assert "Needs attention 111 dead: 1 dead letter" in await words(desk)
+    assert '<a href="/ADMIN/?alarms=all">Show 99 more</a>' in (await desk.get("/")).text
+    pages = [await desk.get(f"/?alarms=all&page={number}") for number in (1, 2)]
+    assert [page.words.count("its oldest message is") for page in pages] == [99, 11]
+
+
+async def test_the_message_that_expires_soonest_comes_first(desk: Desk) -> None:
+    await desk.bench.send(await desk.bench.create("older", retention_ms=36_000_000), "one")
+    desk.bench.clock.advance_ms(30_000_000)
+    await desk.bench.send(await desk.bench.create("sooner", retention_ms=60_000), "one")
+    desk.bench.clock.advance_ms(55_000)
+
+    told = await words(desk)
+
+    assert told.index("sooner: its oldest message expires") < told.index("older: its oldest message expires")
+
+
+async def test_the_fullest_queues_show_their_delayed_messages(desk: Desk) -> None:
+    await desk.bench.send(await desk.bench.create("later", delay_ms=60_000), "one", "two")
+
+    told = await words(desk)
+
+    assert "Ready In flight Delayed Oldest" in told
+    assert "later 0 0 2 " in told

@@ -25,6 +25,7 @@ from cqs.model.filters.index import PatternIndex
 from cqs.model.topic import Notification, Subscription, Topic, TopicName
 from cqs.service.descriptions import describe_topic
 from cqs.service.topics.admission import Admission
+from cqs.service.topics.dead_letter_index import DeadLetterIndex
 from cqs.store.interface import TopicCatalog
 from cqs.telemetry.changes.notes import note_write
 from cqs.util.coalescer import SerialCoalescer
@@ -103,6 +104,7 @@ class TopicRegistry:
         self._rng = rng
         self._cached: LRUCache[TopicName, CompiledTopic] = LRUCache(CACHED_MAX)
         self._version_reads = SerialCoalescer()
+        self.dead_letter_queues = DeadLetterIndex(store)
         self.locks = KeyedLocks()
         """The locks of work on topics. A topic's name is locked while it is read or changed, and a FIFO topic's uid and
         group while that group is published to."""
@@ -137,6 +139,7 @@ class TopicRegistry:
                 new = new and replace(new, version=self._rng.randrange(1, 1 << 63))
                 self._cached.pop(key, None)  # If the write fails, nobody knows what the store has.
                 if await note_write(self._store.replace_topic(old, new), describe_topic(old, new)):
+                    self.dead_letter_queues.put(key, new)
                     if new is not None:
                         self._cached[key] = CompiledTopic(new)
                     return new

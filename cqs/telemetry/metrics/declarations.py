@@ -208,7 +208,7 @@ SHARD_GAUGES: dict[str, Metric] = {
     "needs_servers": _depth("shards_need_servers", "1 if the load needs more shards than there are Redis servers."),
 }
 """The gauges of a sharded queue, by the field of `Scale` that feeds them."""
-QUEUE_DEAD_LETTER = _depth("dead_letter_queue", "1 for queues that are the dead-letter queue of another queue.")
+QUEUE_DEAD_LETTER = _depth("dead_letter_queue", "1 for the dead-letter queue of another queue or of a subscription.")
 QUEUE_ARCHIVE = _depth("archive_queue", "1 for queues that are the archive of another queue, and get no dead letters.")
 QUEUE_PAUSED = _depth(
     "queue_paused",

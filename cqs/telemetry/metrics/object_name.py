@@ -48,7 +48,7 @@ def parse(text: str) -> NamePattern:
     while start < len(rest):
         found = _PROPERTY.match(rest, start)
         if found is None:
-            raise ValueError(f"its properties must be key=value or *, with commas between them, unlike {rest[start:]!r}")
+            raise ValueError(f"it needs key=value or *, with commas between them, at {rest[start:]!r}")
         if found["key"] in properties:
             raise ValueError(f"it has {found['key'] or '*'} twice")
         properties[found["key"]], start = found["value"], found.end()

@@ -15,7 +15,8 @@ def as_markdown() -> str:
     for one in dict.fromkeys((*QUEUE_ATTRIBUTES, *NODE_ATTRIBUTES)):
         only = "" if one in QUEUE_ATTRIBUTES else " (Node)"
         only += "" if one in NODE_ATTRIBUTES else " (Queue)"
-        parts.append(f"| `{one.name}`{'†' * one.alias}{only} | {'cluster' if one.is_shared else 'node'} | {one.help} |\n")
+        scope = "cluster" if one.is_shared else "node"
+        parts.append(f"| `{one.name}`{'†' * one.alias}{only} | {scope} | {one.help} |\n")
     parts += [f"| `{name}` (Queue) | node | {text} |\n" for name, text in HISTOGRAMS.items()]
     for name, text in COMPOSITES.items():
         parts.append(f"| `{name}`{'†' * (name in COMPOSITE_ALIASES)} (Node) | node | {text} |\n")
@@ -101,7 +102,7 @@ patterns follow the rules of Java's `ObjectName`.
 | parameter | result |
 |---|---|
 | `?qry=cqs:type=Queue,name=orders` | The bean with exactly these keys, in any order. |
-| `?qry=cqs:name=order*,*` | In a value, `*` is any text and `?` is one character. A `*` of its own allows further keys. |
+| `?qry=cqs:name=order*,*` | In a value, `*` is any text and `?` is one character. A lone `*` allows further keys. |
 | `?get=cqs:type=Node::MessagesInQueue` | One attribute of each matching bean, or status 404 if a bean lacks it. |
 | `?format=prometheus` | The names of jmx_exporter, in lower case with `&lowercase=true`. |
 

@@ -38,8 +38,8 @@ def test_pattern_selects(pattern, selected):
 
 @pytest.mark.parametrize(
     "pattern",
-    ["*", "cqs:", "cqs:a", "cqs:=a", "cqs:a=b,", "cqs:a=b,a=c", "cqs:*,*", "cqs:a*=b", "cqs:a=b:c", 'cqs:a="b', 'cqs:a=b"',
-     r'cqs:a="\b"', "cqs:a=b\n", "c\n:*"],
+    ["*", "cqs:", "cqs:a", "cqs:=a", "cqs:a=b,", "cqs:a=b,a=c", "cqs:*,*", "cqs:a*=b", "cqs:a=b:c", 'cqs:a="b',
+     'cqs:a=b"', r'cqs:a="\b"', "cqs:a=b\n", "c\n:*"],
 )  # fmt: skip
 def test_malformed_pattern_is_refused(pattern):
     with pytest.raises(ValueError, match=r"^it"):
