@@ -182,7 +182,7 @@ async def test_sampler_runs_beside_the_server_and_measures_the_loop(monkeypatch:
     await yield_until(lambda: bench.engine.metrics.loop_lag.count > 3 and len(bench.engine.metrics.depths) == 1)
     await cancel_all(running)
 
-    assert all(task.cancelled() for task in running)
+    assert {task.get_name(): task.result() for task in running if not task.cancelled()} == {"dead-letter queues": None}
 
 
 async def test_a_queue_is_counted_by_its_home_wherever_the_leader_is() -> None:
