@@ -24,6 +24,7 @@ SKIPS_MAX = 100
 BOUNDED = {
     *("ChangeLog._recent", "Receipts._written", "Registry._discarded", "QueueTable._by_name", "TopicTable._by_name"),
     *("RecentEvents._ring", "RecentEvents._receivers", "Tombstones._young", "WorkloadRecorder._counted"),
+    *("QueueTable._plain", "QueueTable._spare_plain"),
 }
 """These have limits of their own, which the test does not reach."""
 EXPIRING = {

@@ -24,7 +24,7 @@ class DeadLetterIndex:
         self._store = store
         self._queues: dict[TopicName, set[QueueName]] = {}
         self._topics: dict[QueueName, set[TopicName]] = {}
-        self._put_during_read: set[TopicName] = set()
+        self._put_during_read: set[TopicName] | None = None
 
     def get_topics(self, queue: QueueName) -> Collection[TopicName]:
         """Returns the topics with a subscription whose dead letters go to this queue, in no order."""
@@ -32,14 +32,18 @@ class DeadLetterIndex:
 
     def put(self, key: TopicName, topic: Topic | None) -> None:
         """Records the topic as it was just stored; None stands for a deleted one."""
-        self._put_during_read.add(key)
+        if self._put_during_read is not None:
+            self._put_during_read.add(key)
         self._replace(key, _find_queues(topic) if topic else set())
 
     async def reload(self) -> None:
         """Reads all topics. Only one call may run at a time. Raises what the store raises."""
-        self._put_during_read.clear()
-        found = {topic.key: _find_queues(topic) for topic in await self._store.list_topics()}
-        for key in (found.keys() | self._queues.keys()) - self._put_during_read:
+        newer = self._put_during_read = set()
+        try:
+            found = {topic.key: _find_queues(topic) for topic in await self._store.list_topics()}
+        finally:
+            self._put_during_read = None
+        for key in (found.keys() | self._queues.keys()) - newer:
             self._replace(key, found.get(key, set()))
 
     def _replace(self, key: TopicName, queues: set[QueueName]) -> None:
