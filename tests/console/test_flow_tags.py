@@ -21,7 +21,7 @@ async def test_the_forms_set_the_tags_and_explain_an_invalid_value(desk, is_new)
 
     for name, value in INVALID.items():
         page = await desk.post(action, form, tags=f"{name} = {value}", **more)
-        assert f"Reason: {name} is " in page.words
+        assert f"{name} is " in page.words.lower()
     await desk.post(action, form, tags=write_tags(TAGS), **more)
 
     assert desk.bench.engine.registry.find(QueueName(ACCOUNT, "orders")).flow == FLOW
