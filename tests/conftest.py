@@ -15,6 +15,7 @@ import logging
 import os
 import secrets
 import signal
+import socket
 import sys
 from collections.abc import Iterator
 from contextlib import suppress
@@ -162,3 +163,12 @@ def restored_logging() -> Iterator[None]:
     yield
     structlog.reset_defaults()
     logging.root.handlers, logging.root.level = before
+
+
+@pytest.fixture
+def ipv6() -> None:
+    """Skips the test on a machine without the loopback address of IPv6."""
+    try:
+        socket.create_server(("::1", 0), family=socket.AF_INET6).close()
+    except OSError:
+        needs.absent("needs the address ::1", "enable IPv6")

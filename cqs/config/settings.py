@@ -256,9 +256,10 @@ class Listening:
     """Network"""
 
     host: str = setting(
-        "127.0.0.1",
-        values.text("host", pattern=r"\S+", expects="a host name or an address"),
-        "Where to listen. 0.0.0.0 means all IPv4 addresses, :: all IPv6 addresses.",
+        "127.0.0.1,::1",
+        values.text("host", pattern=r"[^\s,]+(,[^\s,]+)*", expects="host names or addresses, with commas between"),
+        "Where to listen: names or addresses, with commas between. The server's own URL has the first. 0.0.0.0 means "
+        "all IPv4 addresses, :: all IPv6 addresses. Without IPv6, a later ::1 or :: is left out.",
     )
     port: int = setting(9324, values.integer(0, 65_535), "Port to listen on; 0 picks a free one and prints it.")
     is_open_to_network: bool = setting(

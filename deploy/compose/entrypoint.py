@@ -113,7 +113,7 @@ def prepare_server(arguments: list[str], environ: Mapping[str, str]) -> dict[str
     if loaded.origins["host"] != "default" or is_forbidden or not is_isolated(environ):
         return {}
     is_open = loaded.config.security.auth == "open"
-    return {"CQS_HOST": "0.0.0.0"} | ({"CQS_OPEN_TO_NETWORK": "true"} if is_open else {})
+    return {"CQS_HOST": "0.0.0.0,::"} | ({"CQS_OPEN_TO_NETWORK": "true"} if is_open else {})
 
 
 def check_health() -> None:

@@ -9,7 +9,7 @@ import ipaddress
 import os
 import socket
 from collections.abc import Mapping
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -17,45 +17,44 @@ from cqs.config.settings import Listening
 from cqs.errors import CannotStart, ConfigError
 
 BACKLOG = 1_024
+PORTS_MAX = 20
+"""How many free ports of the first address are tried for port 0. Each may be in use on another address."""
 RESOLVER_FILE = Path("/etc/resolv.conf")
 _ANY = {"0.0.0.0": "127.0.0.1", "::": "[::1]", "": "127.0.0.1"}
-_ABSENT = (errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT)
+_ABSENT = (errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT, errno.EPROTONOSUPPORT)
+_OPTIONAL = ("::1", "::")
+"""The hosts that only a machine without IPv6 lacks."""
 
 
 class _NoSuchAddress(CannotStart):
     """Raised when the machine does not have this address."""
 
 
+class _PortInUse(CannotStart):
+    """Raised when another socket has the port on this address."""
+
+
 def open_sockets(listening: Listening, *, is_checked: bool = False) -> list[socket.socket]:
-    """Opens one socket for each address of the host; port 0 becomes a free port, the same for all. Early connections
-    wait in the backlog, and no second server can take the port meanwhile. An address that this machine lacks is left
-    out if it has another: in a container, `localhost` often has an IPv6 address although IPv6 is off. `is_checked` says
-    that requests are authenticated. Raises ConfigError for an unknown host, or one open to the network without
-    permission; CannotStart if the port is in use, or if the machine has none of the addresses."""
+    """Opens one socket for each address of the hosts; port 0 becomes a free port, the same for all. Early connections
+    wait in the backlog, and no second server can take the port meanwhile. `is_checked` says that requests are
+    authenticated.
+
+    An address that this machine lacks is left out if its host has another, or is a `::1` or `::` after the first host:
+    in a container, IPv6 is often off. An address whose port is in use is never left out, since clients of `localhost`
+    would then reach another program.
+
+    Raises ConfigError for an unknown host, or one open to the network without permission; CannotStart if the port is in
+    use, or if the machine has none of a host's addresses."""
     addresses = resolve_addresses(listening, is_checked=is_checked)
-    sockets: list[socket.socket] = []
-    absent: list[_NoSuchAddress] = []
-    port = listening.port
-    try:
-        for family, address in addresses:
-            try:
-                sockets.append(_bind(family, address, port))
-            except _NoSuchAddress as error:
-                absent.append(error)
-            else:
-                port = port or sockets[0].getsockname()[1]
-        if not sockets:
-            raise absent[0]
-    except CannotStart:
-        for opened in sockets:
-            opened.close()
-        raise
-    return sockets
+    for _ in range(0 if listening.port else PORTS_MAX - 1):
+        with suppress(_PortInUse):
+            return _bind_all(listening, addresses)
+    return _bind_all(listening, addresses)
 
 
 def resolve_addresses(listening: Listening, *, is_checked: bool) -> list[tuple[int, str]]:
     """Returns the family and address of each socket to listen on. Raises ConfigError like `open_sockets`."""
-    addresses = _resolve(listening.host)
+    addresses = _resolve_all(listening)
     is_open_allowed = is_checked or listening.is_open_to_network
     if not is_open_allowed and not all(_is_loopback(address) for _, address in addresses):
         raise ConfigError(
@@ -68,12 +67,12 @@ def resolve_addresses(listening: Listening, *, is_checked: bool) -> list[tuple[i
 
 def is_local(listening: Listening) -> bool:
     """Returns whether the host has loopback addresses only. Raises ConfigError for an unknown host."""
-    return all(_is_loopback(address) for _, address in _resolve(listening.host))
+    return all(_is_loopback(address) for _, address in _resolve_all(listening))
 
 
 def local_url(listening: Listening, port: int | None = None) -> str:
     """Returns the server's URL for clients on this machine; `port` is the actual port if 0 was configured."""
-    host = listening.host
+    host = _list_hosts(listening)[0]
     reachable = _ANY.get(host) or (f"[{host}]" if ":" in host else host)
     return f"{'https' if listening.tls_cert else 'http'}://{reachable}:{port or listening.port}"
 
@@ -82,14 +81,14 @@ def advertised_url(listening: Listening) -> str:
     """Returns the server's URL for other machines, as far as this one can tell; "" if the port is not known yet."""
     if not listening.port:
         return ""
-    is_any = listening.host in _ANY
+    is_any = _list_hosts(listening)[0] in _ANY
     return local_url(replace(listening, host=socket.gethostname()) if is_any else listening)
 
 
 def list_addresses(listening: Listening, host_name: str) -> list[str]:
     """Returns the URLs at which another machine may reach the server. Its name may be unknown there, as a pod's is, so
     the addresses that it has here are listed too. May wait for a resolver."""
-    if listening.host not in _ANY:
+    if _list_hosts(listening)[0] not in _ANY:
         return [local_url(listening)]
     hosts = [host_name]
     with suppress(ConfigError):
@@ -113,6 +112,14 @@ def list_own_urls(listening: Listening, environ: Mapping[str, str]) -> list[str]
     return [local_url(listening), *(f"http://{name.lower()}" for name in names)]
 
 
+def _list_hosts(listening: Listening) -> list[str]:
+    return listening.host.split(",")
+
+
+def _resolve_all(listening: Listening) -> list[tuple[int, str]]:
+    return list(dict.fromkeys(address for host in _list_hosts(listening) for address in _resolve(host)))
+
+
 def _resolve(host: str) -> list[tuple[int, str]]:
     try:
         found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
@@ -123,6 +130,26 @@ def _resolve(host: str) -> list[tuple[int, str]]:
 
 def _is_loopback(address: str) -> bool:
     return ipaddress.ip_address(address.partition("%")[0]).is_loopback
+
+
+def _bind_all(listening: Listening, addresses: list[tuple[int, str]]) -> list[socket.socket]:
+    """Opens the sockets on one port, or leaves none open."""
+    sockets: list[socket.socket] = []
+    absent: dict[tuple[int, str], _NoSuchAddress] = {}
+    with ExitStack() as opened:
+        for family, address in addresses:
+            port = sockets[0].getsockname()[1] if sockets else listening.port
+            try:
+                sockets.append(opened.enter_context(_bind(family, address, port)))
+            except _NoSuchAddress as error:
+                absent[family, address] = error
+        if absent:
+            first, *later = _list_hosts(listening)
+            for needed in map(_resolve, [first, *(host for host in later if host not in _OPTIONAL)]):
+                if absent.keys() >= set(needed):
+                    raise absent[needed[0]]
+        opened.pop_all()
+    return sockets
 
 
 def _bind(family: int, address: str, port: int) -> socket.socket:
@@ -146,7 +173,7 @@ def _bind(family: int, address: str, port: int) -> socket.socket:
 def _reason(error: OSError | OverflowError, address: str, port: int) -> CannotStart:
     code = error.errno if isinstance(error, OSError) else None
     if code == errno.EADDRINUSE:
-        return CannotStart(
+        return _PortInUse(
             f"port {port} on {address} is in use; stop what uses it, or choose another (--port, CQS_PORT)"
         )
     if code == errno.EACCES:

@@ -182,7 +182,7 @@ async def test_server_starts_with_it_on_loopback_however_it_was_saved(read, name
     await declared_queues.declare(bench.engine, loaded.queues)
 
     listening, behaviour = loaded.config.listening, loaded.config.behaviour
-    assert (listening.host, listening.is_open_to_network, listening.port) == ("127.0.0.1", False, 9400)
+    assert (listening.host, listening.is_open_to_network, listening.port) == ("127.0.0.1,::1", False, 9400)
     assert (behaviour.region, behaviour.account) == ("eu-west-1", "000011112222")
     assert bench.engine.registry.find(QueueName("000011112222", "orders")).settings.visibility_ms == 120_000
 

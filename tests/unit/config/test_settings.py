@@ -30,7 +30,7 @@ def test_flags_beat_environment_which_beats_file_which_beats_defaults(file: Path
     assert loaded.config.listening.port == 3
     assert loaded.config.behaviour.region == "eu-north-1"
     assert loaded.config.behaviour.account == "111122223333"
-    assert loaded.config.listening.host == "127.0.0.1"
+    assert loaded.config.listening.host == "127.0.0.1,::1"
     assert [loaded.origins[name] for name in ("port", "region", "account", "host")] == [
         "flag --port",
         "environment CQS_REGION",

@@ -26,7 +26,7 @@ from tests.support import wheel
 from tests.support.patching import replace_in
 from tests.support.waiting import wait_until
 
-OPEN = {"CQS_HOST": "0.0.0.0", "CQS_OPEN_TO_NETWORK": "true"}
+OPEN = {"CQS_HOST": "0.0.0.0,::", "CQS_OPEN_TO_NETWORK": "true"}
 ANONYMOUS, NAMED = f"/var/lib/docker/volumes/{'5e' * 32}/_data", "/var/lib/docker/volumes/shop_queues/_data"
 
 
@@ -69,7 +69,7 @@ def mount(interfaces, tmp_path, monkeypatch, capsys):
         ([], {}, OPEN),
         (["--in-memory", "--port", "9400"], {}, OPEN),
         (["--postgres", "host=db password='a b'"], {}, OPEN),
-        ([], {"CQS_AUTH": "signed"}, {"CQS_HOST": "0.0.0.0"}),
+        ([], {"CQS_AUTH": "signed"}, {"CQS_HOST": "0.0.0.0,::"}),
         ([], {"CQS_HOST": "0.0.0.0"}, {}),
         (["--host", "127.0.0.1"], {}, {}),
         (["--no-open-to-network"], {}, {}),

@@ -27,7 +27,7 @@ def command(**given: object) -> None:
 
     \b
     Examples:
-      cqs serve                                    durable, on 127.0.0.1:9324
+      cqs serve                                    durable, on localhost:9324
       cqs serve --testing --port 0                 for tests: a free port, nothing stored, reset over HTTP
       cqs serve --data-dir /var/lib/cqs --config /etc/cqs.toml
       cqs serve --queues orders,payments.fifo      with these queues

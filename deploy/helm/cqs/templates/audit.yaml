@@ -56,7 +56,7 @@ spec:
             - stream
             - {{ replace "$" "$$" $audit.url | quote }}
             - --output=/var/lib/cqs/audit
-            - {{ print "--metrics-host=" (.Values.settings.host | default "0.0.0.0") | quote }}
+            - {{ print "--metrics-host=" (.Values.settings.host | default "0.0.0.0" | splitList "," | first) | quote }}
             - --metrics-port=9325
             - --clock-skew-ms={{ int $audit.clockSkewMs }}
             - --keep=6h
