@@ -147,11 +147,11 @@ def read_or_make_master_keys(path: Path) -> list[bytes]:
 def read_master_keys(path: Path, *, must_be_private: bool = True) -> list[bytes]:
     """Returns the master keys in the file. Raises ConfigError if the file holds no keys, or others may read it."""
     try:
-        status = path.stat()
+        is_exposed = must_be_private and not is_private(path)
         text = read_text(path)
     except (OSError, UnreadableText) as error:
         raise ConfigError(f"master_key: {path} can't be read: {error}") from error
-    if must_be_private and not is_private(status):
+    if is_exposed:
         raise ConfigError(f"master_key: others may read or change {path}; run `chmod 600 {path}`")
     return parse_master_keys(text)
 

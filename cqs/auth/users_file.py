@@ -107,7 +107,7 @@ def read_file(path: Path) -> Declared:
     """Reads and parses a users file. Raises ConfigError if the file can't be read, others may read it, or its content
     is wrong."""
     try:
-        if not is_private(path.stat()):
+        if not is_private(path):
             raise ConfigError(
                 f"users_file: {path} holds secrets and others may read or change it; run `chmod 600 {path}`"
             )

@@ -13,11 +13,23 @@ from cqs.util import system
 from cqs.util.files import give_to_owner, lock, sync
 
 
-def is_private(status: os.stat_result) -> bool:
-    """Returns whether only its owner can access the file, or it belongs to root and a group may read it, which is how
-    Kubernetes and systemd pass secrets to a server that does not run as root (PostgreSQL's rule for keys)."""
-    shared = status.st_mode & (stat.S_IRWXG | stat.S_IRWXO)
-    return not shared or (status.st_uid == 0 and shared == stat.S_IRGRP)
+def is_private(path: Path) -> bool:
+    """Returns whether the file is fit for secrets, by the rules of `is_mode_private`. Raises OSError."""
+    return is_mode_private(path.stat(), path.resolve().parent.stat())
+
+
+def is_mode_private(file: os.stat_result, folder: os.stat_result) -> bool:
+    """Returns whether a file in this folder is fit for secrets. The world must have no access. Its group may
+
+    - read a file of root, which is how Kubernetes and systemd pass secrets to a server that does not run as root
+      (PostgreSQL's rule for keys);
+    - use a file that it could replace anyway, since it may write to the folder. Kubernetes' `fsGroup` makes a volume
+      so, and the next server may have another user id."""
+    shared = file.st_mode & (stat.S_IRWXG | stat.S_IRWXO)
+    if not shared or (file.st_uid == 0 and shared == stat.S_IRGRP):
+        return True
+    may_replace = file.st_gid == folder.st_gid and folder.st_mode & (stat.S_IWGRP | stat.S_ISVTX) == stat.S_IWGRP
+    return may_replace and not shared & stat.S_IRWXO
 
 
 def make_private_file(path: Path, content: bytes) -> None:

@@ -39,8 +39,8 @@ def _check_mode(loaded: Loaded[Config]) -> Iterator[Finding]:
         return
     path = key_file or Path(origin.removeprefix("file "))
     with suppress(OSError):
-        if not is_private(status := path.stat()):
-            make_finding = error if key_file and status.st_mode & stat.S_IRWXO else warning
+        if not is_private(path):
+            make_finding = error if key_file and path.stat().st_mode & stat.S_IRWXO else warning
             yield make_finding("master_key", f"others may read or change {path}", f"chmod 600 {path}")
 
 

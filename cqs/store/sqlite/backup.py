@@ -143,6 +143,7 @@ class SqliteBackups:
     def _record_backup_time(self, file: Path, began_ms: int) -> None:
         mark = self._folder / MARK_NAME
         try:
+            mark.unlink(missing_ok=True)  # Only its owner may set its time, and that may be an earlier user id.
             mark.touch(FILE_MODE)
             os.utime(mark, ns=(began_ms * 1_000_000,) * 2)
             files.give_to_owner(self._folder, mark)

@@ -19,6 +19,7 @@ from cqs.store.sqlite.errors import translate_error
 from cqs.store.sqlite.file_systems import find_network_fault
 from cqs.store.sqlite.schema import FILE_NAME, make_file
 from cqs.util import files
+from cqs.util.private_file import is_private
 
 SERVED_NAME = "served"
 """The name of an empty file, which says that the directory has had a database."""
@@ -45,6 +46,11 @@ def list_files(file: Path) -> tuple[StoreFile, ...]:
         except OSError:
             continue
     return tuple(found)
+
+
+def measure_wal(file: Path) -> int:
+    """Returns the size in bytes of the WAL of the database at this path, which may be a link. Raises OSError."""
+    return _size_of(Path(f"{file.resolve()}{_WAL}"))
 
 
 def wal_fault(file: Path) -> tuple[str, str] | None:
@@ -164,7 +170,8 @@ class DataDirectory:
             os.close(os.open(self.file, os.O_RDWR | os.O_CLOEXEC))
         except FileNotFoundError:
             make_file(self.file, FILE_MODE)
-        self.file.chmod(FILE_MODE)
+        if not is_private(self.file):
+            self.file.chmod(FILE_MODE)
         if self.file.stat().st_size < _SIZE_MIN:
             raise StoreUnavailable(
                 f"{self.file} is empty, which a data file never is: restore a copy of it, or delete it if nothing was "

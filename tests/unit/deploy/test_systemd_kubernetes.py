@@ -14,7 +14,7 @@ import yaml
 import cqs
 from cqs.config import Config, load
 from cqs.server.runtime.open_files import FILES_RESERVED
-from cqs.util.private_file import is_private
+from cqs.util.private_file import is_mode_private
 from deploy.helm.manifests import CHART
 from deploy.helm.schema import SCHEMA, render_schema
 from tests.support.needs import needs
@@ -142,7 +142,8 @@ def test_data_and_secrets_lie_where_they_are_looked_for(path: Path) -> None:
 
     assert places["data"] == image["CQS_DATA_DIR"]
     assert {Path(told[name]).parent for name in told if name.endswith("_FILE")} == {Path(places["secrets"])}
-    assert is_private(os.stat_result((secret["defaultMode"], 1, 1, 1, 0, 0, 0, 0, 0, 0)))
+    file, folder = (os.stat_result((mode, 1, 1, 1, 0, 0, 0, 0, 0, 0)) for mode in (secret["defaultMode"], 0o755))
+    assert is_mode_private(file, folder)
     assert pod_of(path)["spec"]["securityContext"]["fsGroup"] == pod_of(path)["spec"]["securityContext"]["runAsUser"]
 
 
