@@ -43,7 +43,7 @@ def translate_error(error: sqlite3.Error, file: Path, *, is_commit: bool = False
     """Returns the error to raise `from error`. `is_commit`: a COMMIT failed, or a statement that was its own
     transaction."""
     code = primary_code(error)
-    is_full = code == sqlite3.SQLITE_FULL or (code == sqlite3.SQLITE_IOERR and _has_no_space(file))
+    is_full = code == sqlite3.SQLITE_FULL or (code == sqlite3.SQLITE_IOERR and not has_space(file, SPACE_BYTES))
     is_refused = is_full and getattr(error, "sqlite_errorcode", 0) == sqlite3.SQLITE_IOERR_WRITE
     if is_commit and code not in _NOTHING_DONE_AT_COMMIT and not is_refused:
         return OutcomeUnknown(f"Writing {file} failed ({error}); whether it took effect is not known.")
@@ -64,15 +64,15 @@ def check_writable(file: Path) -> None:
             raise StoreUnavailable(_unwritable_text(path, "it may only be read"))
 
 
-def _has_no_space(file: Path) -> bool:
-    """Tests whether the disk is full, by allocating space. SQLite reports an I/O error when there is no space for the
-    index of its WAL, and when a quota is used up, which the disk's own figures need not show."""
+def has_space(file: Path, size_bytes: int) -> bool:
+    """Tests whether the file's disk has this much space, by allocating it. SQLite reports an I/O error when there is no
+    space for the index of its WAL, and when a quota is used up, which the disk's own figures need not show."""
     try:
         with tempfile.TemporaryFile(dir=file.parent) as space:
-            system.allocate(space.fileno(), SPACE_BYTES)
+            system.allocate(space.fileno(), size_bytes)
     except OSError as error:
-        return error.errno in NO_SPACE
-    return False
+        return error.errno not in NO_SPACE
+    return True
 
 
 def _unwritable_text(file: Path, reason: object) -> str:

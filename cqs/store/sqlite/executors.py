@@ -85,6 +85,10 @@ class WriterState(Protocol):
         """The disk was full, and is not known to have space again."""
 
     @property
+    def is_delete_refused(self) -> bool:
+        """The last delete found no space, not even that of the reserve."""
+
+    @property
     def failing(self) -> str:
         """Why the last write failed, or why an earlier write found the file damaged. Otherwise it is ""."""
 

@@ -37,6 +37,7 @@ class Reply(Struct, frozen=True, gc=False):
     failing: str
     results: Sequence[object] | None
     """The result or error of each job, or None if every result is None."""
+    is_delete_refused: bool = False
 
 
 def pack_jobs(jobs: Sequence[Job]) -> bytes:
@@ -54,13 +55,14 @@ def pack_reply(reply: Reply) -> bytes:
     """Serializes a reply for the server. Packs None for the results when all of them are None."""
     results = reply.results or ()
     packed = pickle.dumps(list(results)) if results.count(None) < len(results) else None
-    return marshal.dumps((reply.wal_pages, reply.is_reserve_spent, reply.failing, packed))
+    return marshal.dumps((reply.wal_pages, reply.is_reserve_spent, reply.failing, packed, reply.is_delete_refused))
 
 
 def unpack_reply(data: bytes) -> Reply:
     """Restores the reply that `pack_reply` serialized."""
-    wal_pages, is_reserve_spent, failing, results = marshal.loads(data)
-    return Reply(wal_pages, is_reserve_spent, failing, None if results is None else pickle.loads(results))
+    wal_pages, is_reserve_spent, failing, packed, is_delete_refused = marshal.loads(data)
+    results = None if packed is None else pickle.loads(packed)
+    return Reply(wal_pages, is_reserve_spent, failing, results, is_delete_refused)
 
 
 def _flat(job: Job) -> tuple[Any, ...]:

@@ -70,7 +70,9 @@ class Relocate(msgspec.Struct, frozen=True):
 
 class Checkpoint(msgspec.Struct, frozen=True):
     """After the commit, copies the rest of the WAL into the file, so that the WAL starts over. Result: whether nothing
-    is left."""
+    is left. If it `shrinks`, the WAL's file is then cut, unless a reader still uses it."""
+
+    shrinks: bool = False
 
 
 class Trim(msgspec.Struct, frozen=True):

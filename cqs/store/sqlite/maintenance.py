@@ -9,6 +9,8 @@ is the thread or process that makes all commits.
     space    when a quarter of the file, and at least FREE_PAGES_MIN, is free pages, they are returned to the disk,
              VACUUM_PAGES a commit, down to half of that. While sends are refused because the disk is full, this is
              looked at every RETRY_S: where the messages themselves filled it, nothing else makes space again
+    quiet    a busy server would soon need its free pages and its WAL again. One with at most QUIET_COMMITS_MAX commits
+             in QUIET_S returns all free pages in the same steps, and cuts the WAL, if either is above SPARE_PAGES_MAX
 
 Work that is unfinished at a stop is found again at the next start.
 """
@@ -25,11 +27,13 @@ from cqs.errors import StoreUnavailable
 from cqs.store.damage import Damaged
 from cqs.store.recent_sends import RecentSends
 from cqs.store.sqlite import sends, sql
+from cqs.store.sqlite.data_dir import measure_wal
 from cqs.store.sqlite.dedup import delete_claims, delete_gone_sequences
 from cqs.store.sqlite.errors import translate_error
 from cqs.store.sqlite.executors import Executors
 from cqs.store.sqlite.jobs import Checkpoint, Trim, Work
 from cqs.store.sqlite.scans import find_garbage
+from cqs.store.sqlite.schema import PAGE_BYTES
 from cqs.util.clock import Clock
 from cqs.util.failures import report_progress
 from cqs.util.loops import Loop
@@ -41,6 +45,8 @@ FREE_PAGES_MIN = 2_048
 FREE_PART = 4
 VACUUM_PAGES = 128
 RETRY_S = 5.0
+QUIET_S, QUIET_COMMITS_MAX = 4.0, 10
+SPARE_PAGES_MAX = 512
 
 
 class Maintenance:
@@ -55,6 +61,7 @@ class Maintenance:
         self._gone_claims: Sequence[int] = ()
         self._has_leftovers = True
         self._free_to_leave: int | None = None
+        self._commits, self._counted_since_s = 0, clock.monotonic_s()
         self._wake = asyncio.Event()
         self._rest = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
@@ -81,6 +88,7 @@ class Maintenance:
 
     def commit_done(self, jobs: int, waited_ns: int, took_ns: int) -> None:
         """Wakes the task when the WAL is due for a checkpoint. The group commit calls it after each commit."""
+        self._commits += 1
         if self._writer.wal_pages >= WAL_PAGES_MAX and not self._wake.is_set():
             self._rest.clear()
             self._wake.set()
@@ -111,9 +119,35 @@ class Maintenance:
             await self._checkpoint()
             await self._delete_leftovers()
             self._has_leftovers = False
-        if self._writer.wal_pages >= WAL_PAGES_MAX or self._writer.is_reserve_spent:
+        if self._writer.wal_pages >= WAL_PAGES_MAX or self._writer.is_reserve_spent or self._writer.failing:
             await self._checkpoint()
         damage = await self._collect_all()
+        await self._trim()
+        await self.prune_sends()
+        if self._was_quiet():
+            await self._release_space()
+        if damage is not None:
+            raise damage
+
+    def _was_quiet(self) -> bool:
+        """Returns whether a period of QUIET_S or more has just ended with few commits. The next period then begins."""
+        now_s = self._clock.monotonic_s()
+        if now_s - self._counted_since_s < QUIET_S:
+            return False
+        commits, self._commits, self._counted_since_s = self._commits, 0, now_s
+        return commits <= QUIET_COMMITS_MAX
+
+    async def _release_space(self) -> None:
+        """Returns the free pages and the WAL's space to the disk. On a full disk the WAL stays: deletes need it."""
+        if await self._executors.read(_free_pages) > SPARE_PAGES_MAX:
+            self._free_to_leave = 0
+            await self._trim()
+        elif measure_wal(self._executors.file) <= SPARE_PAGES_MAX * PAGE_BYTES:
+            return
+        await self._checkpoint(shrinks=not self._writer.is_reserve_spent)
+
+    async def _trim(self) -> None:
+        """Returns free pages to the disk, until `_free_to_leave` are left or their number no longer falls."""
         while self._free_to_leave is not None:
             before = await self._executors.read(_free_pages)
             await self._executors.commits.submit(Trim(VACUUM_PAGES))
@@ -121,9 +155,6 @@ class Maintenance:
             free = await self._executors.read(_free_pages)
             if free <= self._free_to_leave or free >= before:
                 self._free_to_leave = None
-        await self.prune_sends()
-        if damage is not None:
-            raise damage
 
     async def prune_sends(self) -> None:
         """Forgets the recent sends that are too old or too many."""
@@ -142,9 +173,9 @@ class Maintenance:
         if self._writer.wal_pages >= WAL_PAGES_MAX:
             await self._checkpoint()
 
-    async def _checkpoint(self) -> None:
+    async def _checkpoint(self, *, shrinks: bool = False) -> None:
         free, pages = await asyncio.get_running_loop().run_in_executor(self._thread, self._copy_wal)
-        await self._executors.commits.submit(Checkpoint())
+        await self._executors.commits.submit(Checkpoint(shrinks))
         limit = max(FREE_PAGES_MIN, pages // FREE_PART)
         if free >= limit and self._free_to_leave is None:
             self._free_to_leave = limit // 2

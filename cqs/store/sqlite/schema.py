@@ -31,6 +31,8 @@ FILE_NAME = "messages.db"
 PAGE_BYTES = 8_192
 CACHE_KIB = 4_096
 WAL_KEPT_BYTES = 64 << 20
+WAL_QUIET_BYTES = 1 << 20
+"""The size to which the WAL of a quiet server is cut."""
 BUSY_MS = 10_000
 
 TABLES = """

@@ -28,12 +28,14 @@ from cqs.store.sqlite import catalog, sql
 from cqs.store.sqlite.batch import Plan, Result, count_bytes
 from cqs.store.sqlite.data_dir import identify_file
 from cqs.store.sqlite.disk_reserve import DiskReserve
-from cqs.store.sqlite.errors import DiskFull, full_text, gone_text, translate_error
+from cqs.store.sqlite.errors import DiskFull, full_text, gone_text, has_space, translate_error
 from cqs.store.sqlite.jobs import Append, Checkpoint, Delete, Job, Relocate, Trim, Work
-from cqs.store.sqlite.schema import PAGE_BYTES
+from cqs.store.sqlite.schema import PAGE_BYTES, WAL_KEPT_BYTES, WAL_QUIET_BYTES
 from cqs.store.tombstones import Tombstones
 
 LEASED_IDS_MAX = 1_000_000
+ROOM_BYTES = 4 << 20
+"""With this much free space, a disk that was full no longer counts as full. It is more than a send takes."""
 _RETRIED = (DiskFull, Damaged)
 
 _INSERT_MESSAGES = f"INSERT OR IGNORE INTO messages ({rows.COLUMNS})"
@@ -82,8 +84,8 @@ class LeasedIds:
 
 
 class Writer:
-    """Writes each batch of jobs to the file in one transaction. Belongs to one thread, except `wal_pages`,
-    `is_reserve_spent` and `failing`, which any thread may read."""
+    """Writes each batch of jobs to the file in one transaction. Belongs to one thread, except for what
+    `WriterState` shows, which any thread may read."""
 
     def __init__(self, connection: sqlite3.Connection, file: Path) -> None:
         self._db = connection
@@ -98,10 +100,17 @@ class Writer:
         self.wal_pages = 0
         """Roughly how many pages were written to the WAL since it last started over."""
         self.failing = ""
-        """Why the last write failed, or "". After a failed send, deletes that work do not clear it. After damage to the
-        file, nothing does."""
+        """Why the last write failed, or "". After a failed send, deletes that work do not clear it. Free space clears
+        a full disk at the next checkpoint. After damage to the file, nothing clears it."""
+        self.is_delete_refused = False
+        """The last delete found no space, not even that of the reserve."""
         self._damage = ""
         self._is_append_failing = False
+        self._was_full = False
+        """Whether `failing` tells of a full disk."""
+        if self.reserve.is_spent:
+            self._checkpoint()
+            self.is_delete_refused = not self._write_one_page()
 
     def run(self, jobs: Sequence[Job]) -> list[Result | Exception]:
         """Commits a batch, in parts if the disk is full or a page is damaged. Returns each job's result or error."""
@@ -117,7 +126,10 @@ class Writer:
             results = list(map(self._attempt_alone, jobs)) if is_damaged else self._attempt_apart(jobs)
         for place, job in enumerate(jobs):
             if isinstance(job, Checkpoint):
-                results[place] = self._checkpoint()
+                results[place] = is_copied = self._checkpoint()
+                if is_copied and job.shrinks:
+                    self._shrink_wal()
+                self._look_for_room()
             elif isinstance(job, Trim):
                 results[place] = self._trim(job.pages)
         return results
@@ -139,13 +151,16 @@ class Writer:
             failure = translate_error(error, self._file, is_commit=self._is_at_commit)
             failure.__cause__ = error
             self.failing, self._is_append_failing = str(failure), bool(plan.rows)
+            self._was_full = isinstance(failure, DiskFull)
             if isinstance(failure, Damaged):
                 self._damage = self.failing
             return [failure] * len(jobs)
         finally:
             self._roll_back()
         if plan.rows or (plan.has_anything and not self._is_append_failing):
-            self.failing = self._damage
+            self.failing, self._was_full = self._damage, False
+        if plan.rows or plan.deleted:
+            self.is_delete_refused = False
         return plan.results
 
     def _attempt_alone(self, job: Job) -> Result | Exception:
@@ -171,6 +186,8 @@ class Writer:
             if not is_append and isinstance(done[0], DiskFull) and self.reserve.give_up():
                 self._checkpoint()
                 done = self._attempt(wanted)
+            if isinstance(done[0], DiskFull) and any(isinstance(job, Delete) for job in wanted):
+                self.is_delete_refused = True
             for place, result in zip(places, done, strict=True):
                 results[place] = result
         return results
@@ -274,6 +291,31 @@ class Writer:
             return False
         self.wal_pages = 0
         return True
+
+    def _shrink_wal(self) -> None:
+        """Cuts a WAL that has been copied. SQLite applies the limit in the commit with which the WAL starts over.
+
+        A TRUNCATE checkpoint would wait for readers, such as a backup. It would also leave the WAL empty, which a start
+        after a power failure could take for a loss (`data_dir.wal_fault`)."""
+        self._db.execute(f"PRAGMA journal_size_limit={WAL_QUIET_BYTES}")
+        self._write_one_page()
+        self._db.execute(f"PRAGMA journal_size_limit={WAL_KEPT_BYTES}")
+
+    def _write_one_page(self) -> bool:
+        """Makes a commit that changes nothing, and returns whether it worked."""
+        try:
+            (version,) = self._db.execute("PRAGMA user_version").fetchone()
+            self._db.execute(f"PRAGMA user_version={version}")
+        except sqlite3.Error:
+            return False
+        return True
+
+    def _look_for_room(self) -> None:
+        """Forgets the writes that failed on a full disk, if that has space again. A quiet server has no other sign."""
+        if (self._was_full or self.is_delete_refused) and has_space(self._file, ROOM_BYTES):
+            self.is_delete_refused = False
+            if self._was_full:
+                self.failing, self._was_full, self._is_append_failing = self._damage, False, False
 
     def _trim(self, pages: int) -> Exception | None:
         """Returns free pages to the disk. Uses executescript, since execute would stop after the first page: the pragma

@@ -39,7 +39,7 @@ _Done = Callable[[Sequence[object]], None]
 
 class WriterProcess:
     """Passes the group commit's batches to a child process, and starts another if that dies. Belongs to one event loop,
-    except `wal_pages`, `is_reserve_spent` and `failing`, which any thread may read."""
+    except for what `WriterState` shows, which any thread may read."""
 
     def __init__(self, file: Path, lock: int) -> None:
         """`lock` is the descriptor of the data directory's lock."""
@@ -54,7 +54,7 @@ class WriterProcess:
         self._is_hurried = False
         self._deadline: asyncio.TimerHandle | None = None
         self.wal_pages = 0
-        self.is_reserve_spent = False
+        self.is_reserve_spent = self.is_delete_refused = False
         self.failing = ""
 
     @property
@@ -113,6 +113,7 @@ class WriterProcess:
 
     def _replied(self, frame: bytes) -> None:
         reply = unpack_reply(frame)
+        self.is_reserve_spent, self.is_delete_refused = reply.is_reserve_spent, reply.is_delete_refused
         if not self._is_ready:
             self._is_ready = True
             if reply.results is not None:
@@ -120,7 +121,7 @@ class WriterProcess:
             elif self._opening is not None:
                 self._opening.set_result(None)
             return
-        self.wal_pages, self.is_reserve_spent, self.failing = reply.wal_pages, reply.is_reserve_spent, reply.failing
+        self.wal_pages, self.failing = reply.wal_pages, reply.failing
         count, done = self._take_given()
         done([None] * count if reply.results is None else reply.results)
 

@@ -14,6 +14,7 @@ import socket
 import sqlite3
 import sys
 import traceback
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -38,13 +39,17 @@ def serve(link: socket.socket, file: Path) -> None:
             link, Reply(0, False, "", [translate_error(error, file) if isinstance(error, sqlite3.Error) else error])
         )
         return
-    _answer(link, Reply(0, False, "", None))
+    _answer(link, _build_reply(writer, None))
     held = bytearray()
     while incoming := link.recv(_READ_BYTES):
         held += incoming
         for data in take_frames(held):
             results = run_batch(writer.run, unpack_jobs(data), traceback.print_exc)
-            _answer(link, Reply(writer.wal_pages, writer.is_reserve_spent, writer.failing, results))
+            _answer(link, _build_reply(writer, results))
+
+
+def _build_reply(writer: Writer, results: Sequence[object] | None) -> Reply:
+    return Reply(writer.wal_pages, writer.is_reserve_spent, writer.failing, results, writer.is_delete_refused)
 
 
 def _answer(link: socket.socket, reply: Reply) -> None:

@@ -1,17 +1,21 @@
 """The SQLite store on a completely full disk, and with a data file that is not a SQLite file."""
 
 import os
+import sqlite3
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 from cqs.errors import StoreUnavailable
-from cqs.store.sqlite import disk_reserve, health
+from cqs.store.sqlite import disk_reserve, health, maintenance
+from cqs.store.sqlite.errors import DiskFull
 from cqs.store.sqlite.store import SqliteStore
 from cqs.testing.clock import ManualClock
 from tests.contract.sqlite.home import SqliteHome, fill, kill, small_disk
 from tests.contract.store.home import Maker, addresses_of, held
+from tests.support.waiting import until
 
 LARGE = "x" * 60_000
 
@@ -79,6 +83,70 @@ async def test_a_store_opens_on_a_full_disk(clock: ManualClock, make: Maker, dis
 
     assert await held(store, queue) == addresses_of(messages[99:])
     await again.close()
+
+
+@pytest.mark.parametrize("has_writer_process", [False, True])
+async def test_what_is_told_of_a_full_disk_is_true_in_each_state(
+    clock: ManualClock, make: Maker, disk: Path, monkeypatch: pytest.MonkeyPatch, has_writer_process: bool
+) -> None:
+    monkeypatch.setattr(maintenance, "RETRY_S", 0.01)
+    home = SqliteHome(disk / "data", clock, has_writer_process=has_writer_process)
+    store = await home.open()
+    queue = await store.create(make.queue())
+    messages = [make.message("x" * 1_000) for _ in range(400)]
+    await store.swept()
+
+    def tell() -> str:
+        return trouble_of(store, home.folder)[0]
+
+    # A reader keeps the WAL from starting over, so that every commit needs new space.
+    with closing(sqlite3.connect(home.file, isolation_level=None)) as reader:
+        reader.execute("BEGIN")
+        reader.execute("SELECT count(*) FROM messages").fetchone()
+        await store.append(queue, messages)
+        fill(disk / "filler-1")
+        assert tell().endswith("Sends work only while the database's files have room within them.")
+
+        with pytest.raises(DiskFull):
+            await store.append(queue, [make.message(LARGE)])
+        assert tell().startswith("A write has failed. The disk of")
+
+        await store.delete(queue, addresses_of(messages[::4]))
+        assert tell().endswith("Sends are refused, deletes still work.")
+
+        fill(disk / "filler-2")
+        with pytest.raises(DiskFull):
+            await store.delete(queue, addresses_of(messages[1::4]))
+        assert tell().endswith("Sends and deletes are refused.")
+
+        await store.close()
+        fill(disk / "filler-3")
+        store = await home.open()
+        assert tell().endswith("Sends and deletes are refused.")
+
+        for number in (1, 2, 3):
+            (disk / f"filler-{number}").unlink()
+        await until(lambda: not tell())
+    await store.append(queue, [make.message(LARGE)])
+    await home.close()
+
+
+async def test_a_refused_send_is_no_longer_told_once_there_is_space_though_no_other_comes(
+    clock: ManualClock, make: Maker, disk: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(maintenance, "RETRY_S", 0.01)
+    home = SqliteHome(disk / "data", clock)
+    store = await home.open()
+    queue = await store.create(make.queue())
+    fill(disk / "filler")
+    with pytest.raises(DiskFull):
+        await store.append(queue, [make.message(LARGE * 16)])
+    assert "is full" in trouble_of(store, home.folder)[0]
+
+    (disk / "filler").unlink()
+
+    await until(lambda: not trouble_of(store, home.folder)[0])
+    await home.close()
 
 
 async def test_an_empty_data_file_is_refused(tmp_path: Path, clock: ManualClock) -> None:

@@ -5,6 +5,7 @@ import asyncio
 import sqlite3
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from functools import partial
 from types import SimpleNamespace
 from typing import Any
@@ -342,6 +343,64 @@ async def test_space_goes_back_to_the_disk_while_it_is_full_though_nothing_more_
         while home.file.stat().st_size > MIB:  # noqa: ASYNC110 nobody is told
             await asyncio.sleep(0)
     await home.close()
+
+
+async def pass_period(store: SqliteStore, clock: ManualClock) -> None:
+    """Runs the step that follows a pause of the maintenance."""
+    await store.swept()
+    clock.advance_ms(int(maintenance.RETRY_S * 1_000))
+    store._maintenance.sweep([0])
+    await store.swept()
+
+
+def measure(home: SqliteHome) -> int:
+    return sum(path.stat().st_size for path in home.folder.glob("messages.db*"))
+
+
+@pytest.mark.parametrize("end", ["drain", "purge", "drop"])
+async def test_a_quiet_store_gives_its_space_back_and_a_busy_one_keeps_it(
+    home: SqliteHome, store: SqliteStore, queue: Queue, make: Maker, clock: ManualClock, end: str
+) -> None:
+    other, keeper = await store.create(make.queue("other")), make.message("kept")
+    messages = [make.message("x" * 100_000) for _ in range(60)]
+    for start in range(0, 60, 5):
+        await store.append(queue, messages[start : start + 5])
+    await store.append(other, [keeper])
+    match end:
+        case "drain":
+            await store.delete(queue, addresses_of(messages))
+        case "purge":
+            await store.save(purged(queue))
+        case "drop":
+            await store.drop(queue, clock.now_ms())
+
+    await pass_period(store, clock)
+    assert measure(home) > 5 * MIB
+    await pass_period(store, clock)
+    assert measure(home) < 2 * MIB
+    assert home.file.with_name("messages.db-wal").stat().st_size > 0
+    assert await held(await home.crash(store), other) == [keeper.address]
+
+
+async def test_a_reader_puts_off_the_return_of_space_and_holds_up_no_send(
+    home: SqliteHome, store: SqliteStore, queue: Queue, make: Maker, clock: ManualClock
+) -> None:
+    messages = [make.message("x" * 100_000) for _ in range(60)]
+    await store.append(queue, messages)
+    with closing(sqlite3.connect(home.file, isolation_level=None)) as reader:
+        reader.execute("BEGIN")
+        assert reader.execute("SELECT count(*) FROM messages").fetchone() == (60,)
+        await store.delete(queue, addresses_of(messages))
+        watched = BrokenConnection(store, "nothing", 0)
+        for _ in range(2):
+            await pass_period(store, clock)
+        await store.append(queue, [make.message()])
+        assert measure(home) > 5 * MIB
+        assert {sql for sql in watched.statements if "checkpoint" in sql} == {"PRAGMA wal_checkpoint(PASSIVE)"}
+
+    for _ in range(2):
+        await pass_period(store, clock)
+    assert measure(home) < 2 * MIB
 
 
 @pytest.mark.parametrize("steps", range(8))
