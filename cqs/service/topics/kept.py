@@ -7,6 +7,12 @@ URL names it. An attribute of each copy says why it was refused.
 
 A queue does not track its total size. So the limit is on the number of copies, and is lower for a larger new copy. The
 n-th copy has at most BYTES_MAX / n, which adds up to about six times BYTES_MAX if the copies get ever smaller.
+
+A subscription whose queue is missing is an orphan. It refuses every copy, and many may be forgotten at once. So the
+orphans of an account divide ORPHANS_BYTES_MAX and ORPHANS_COUNT_MAX evenly. One pool would be filled by the forgotten
+ones, and leave nothing for a queue that is gone for a minute. No copy is removed when a share shrinks, so orphans that
+arise and fill up one after another hold more: 1 + 1/2 + 1/3 … times the limit, which is four times for 30 of them, and
+about twelve times at most.
 """
 
 from collections.abc import Sequence
@@ -31,6 +37,9 @@ from cqs.util.loops import Loop
 
 DAY_MS = 86_400_000
 COUNT_MAX, BYTES_MAX, COPY_BYTES_MAX = 10_000, 128 << 20, 2 << 20
+ORPHANS_COUNT_MAX, ORPHANS_BYTES_MAX = 100_000, 128 << 20
+SUBSCRIBER_TAG = "subscriber"
+"""The tag that names the subscribed queue, as ACCOUNT:NAME."""
 RECOUNT_S = 5
 """How long a count of copies is reused. Meanwhile a node adds its own copies to it, but not those of other nodes."""
 LOG_S, CLEAN_UP_S = 60, 600
@@ -52,7 +61,8 @@ def name_queue(topic: Topic, subscription: Subscription) -> QueueName:
 async def find_or_create(engine: Engine, topic: Topic, subscription: Subscription) -> Queue:
     """Returns the queue for a subscription's kept copies, which is created at its first use. Raises as
     `queues.create`."""
-    return await copy_queues.find_or_create(engine, topic, name_queue(topic, subscription), {})
+    tags = {SUBSCRIBER_TAG: ":".join(subscription.endpoint.split(":")[-2:])} if subscription.is_queue else {}
+    return await copy_queues.find_or_create(engine, topic, name_queue(topic, subscription), tags)
 
 
 async def keep(
@@ -62,16 +72,24 @@ async def keep(
     Those that find no room are dropped. Raises ServiceUnavailable, StoreUnavailable, OutcomeUnknown."""
     queue = await find_or_create(engine, topic, subscription)
     held, inputs = await estimate(engine, queue), {}
+    count_max, bytes_max, orphans = COUNT_MAX, BYTES_MAX, 0
+    if _is_orphan(engine, queue):
+        orphans = max(1, _count_orphans(engine, topic.account))
+        count_max, bytes_max = (
+            min(count_max, ORPHANS_COUNT_MAX // orphans),
+            min(bytes_max, ORPHANS_BYTES_MAX // orphans),
+        )
     copies = [Copy(subscription, CopyOutcome.DROPPED, reason=reason) for _, reason in refused]
     for number, (given, reason) in enumerate(refused):
         size = size_of(given)
-        if size <= COPY_BYTES_MAX and held.count < COUNT_MAX and (held.count + 1) * size <= BYTES_MAX:
+        if size <= COPY_BYTES_MAX and held.count < count_max and (held.count + 1) * size <= bytes_max:
             held.count += 1
             attribute = Attribute(REASON, "String", reason[:REASON_MAX].encode())
             inputs[number] = replace(given, attributes=(*given.attributes, attribute))
         elif engine.clock.monotonic_s() - held.logged_s >= LOG_S:
             held.logged_s = engine.clock.monotonic_s()
-            _log.error("notification_dropped", topic=topic.name, queue=subscription.label, kept=held.count, bytes=size)
+            facts = {"kept": held.count, "bytes": size} | ({"missing_queues": orphans} if orphans else {})
+            _log.error("notification_dropped", topic=topic.name, queue=subscription.label, **facts)
     try:
         results = await send.send_batch(engine, queue, list(inputs.values()), topic.account, needs_check=False)
     except CqsError as error:
@@ -85,6 +103,23 @@ async def keep(
             subscription, CopyOutcome.KEPT, queue, sent.message_id, copies[number].reason, sent.origin
         )
     return copies
+
+
+def _is_orphan(engine: Engine, holder: Queue) -> bool:
+    """Returns whether this queue of kept copies is for a subscribed queue that does not exist."""
+    account, _, name = holder.tags.get(SUBSCRIBER_TAG, "").partition(":")
+    return bool(name) and not engine.registry.has(QueueName(account, name))
+
+
+def _count_orphans(engine: Engine, account: str) -> int:
+    """Counts the orphans of an account's topics. The count is reused for up to RECOUNT_S, unless a queue is created or
+    deleted."""
+    registry, counted = engine.registry, engine.topics.orphan_counts
+    state = len(registry), registry.discard_count, engine.clock.monotonic_s() // RECOUNT_S
+    if account not in counted or counted[account][0] != state:
+        holders = [one for one in registry.of_account(KEPT_ACCOUNT) if one.tags.get("account") == account]
+        counted[account] = state, sum(_is_orphan(engine, one) for one in holders)
+    return counted[account][1]
 
 
 async def estimate(engine: Engine, queue: Queue) -> KeptCount:

@@ -113,6 +113,9 @@ class TopicRegistry:
         self.kept_counts: LRUCache[int, KeptCount] = LRUCache(CACHED_MAX)
         """The number of undeliverable copies that are kept for each subscription, by the storage id of the queue that
         holds them."""
+        self.orphan_counts: LRUCache[str, tuple[object, int]] = LRUCache(CACHED_MAX)
+        """For each account, how many subscriptions keep copies for a missing queue, after the state of the catalogue in
+        which they were counted."""
         self.has_new_webhook = asyncio.Event()
         """Signals that this node has created a webhook's queue, so that its sender starts at once."""
 

@@ -73,6 +73,50 @@ async def test_what_exceeds_a_bound_is_dropped_and_logged(bench, monkeypatch, li
     assert await list_outcomes(await bench.restart(), topic, "x" * 10) == ["dropped"]
 
 
+@pytest.mark.parametrize(("limit", "value"), [("ORPHANS_COUNT_MAX", 8), ("ORPHANS_BYTES_MAX", 80)])
+async def test_the_subscriptions_of_missing_queues_share_one_room(bench, monkeypatch, limit, value):
+    monkeypatch.setattr(kept, limit, value)
+    topic = await create_topic(bench)
+    gone = [await subscribe(bench, topic, f"gone-{number}") for number in range(4)]
+
+    with capture_logs() as logs:
+        copies = [copy for _ in range(5) for copy in (await publish(bench, topic, "x" * 10))[0].copies]
+
+    assert [copy.outcome for copy in copies] == ["kept"] * 8 + ["dropped"] * 12
+    assert [(await recover(bench, topic, one).peek(None, 0)).total for one in gone] == [2] * 4
+    assert [one["missing_queues"] for one in logs if one["event"] == "notification_dropped"] == [4] * 4
+    assert await list_outcomes(await bench.restart(), topic, "x" * 10) == ["dropped"]
+
+
+async def test_a_queue_that_is_missing_later_gets_its_share_and_no_kept_copy_makes_way(bench, monkeypatch):
+    monkeypatch.setattr(kept, "ORPHANS_COUNT_MAX", 4)
+    old, forgotten = await start(bench)
+    await publish(bench, old, *"abcd")
+    new = await create_topic(bench, "new")
+    await subscribe(bench, new, "recent")
+
+    assert await list_outcomes(bench, new, *"abc") == ["kept", "kept", "dropped"]
+    assert (await forgotten.peek(None, 0)).total == 4
+    await bench.create("gone")
+    assert await list_outcomes(bench, new, *"abc") == ["kept", "kept", "dropped"]
+
+
+async def test_a_queue_that_exists_and_refuses_has_its_own_room(bench, monkeypatch):
+    monkeypatch.setattr(kept, "ORPHANS_COUNT_MAX", 0)
+    await bench.create("there")
+    topic, _ = await start(bench, queue="there")
+
+    assert await list_outcomes(bench, topic, "\0") == ["kept"]
+
+
+async def test_the_copies_that_an_earlier_release_kept_count_for_the_shared_room(bench, monkeypatch):
+    monkeypatch.setattr(kept, "ORPHANS_COUNT_MAX", 1)
+    topic, recovery = await start(bench)
+    await copy_queues.find_or_create(bench.engine, topic, kept.name_queue(topic, recovery.subscription), {})
+
+    assert await list_outcomes(bench, topic, "one", "two") == ["kept", "dropped"]
+
+
 async def test_copies_expire_after_a_warning_and_make_room(bench, monkeypatch):
     monkeypatch.setattr(kept, "COUNT_MAX", 1)
     topic, _ = await start(bench)
