@@ -6,6 +6,8 @@ checkpoint directory if it has one, and otherwise in the executors, with which i
 """
 
 import os
+import re
+import sys
 import warnings
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -23,7 +25,7 @@ from spark_jobs.common import files
 from spark_jobs.common.arguments import escape_glob
 from spark_jobs.common.errors import JobError
 from spark_jobs.common.ownership import MANIFEST
-from spark_jobs.common.session import NO_CONNECT, qualify
+from spark_jobs.common.session import NO_CONNECT, is_local, qualify
 from spark_jobs.common.staging import TIME_MS_MAX, timestamp_of, to_spark
 from spark_jobs.journal.archive import describe_unreadable
 from spark_jobs.journal.compaction import read_files
@@ -42,6 +44,7 @@ _INTERNAL = ("steps", "timeline")
 _VERSION_WITH_HOURS = 4
 """Earlier states belong to streams that wrote none of the tables in _TIMES."""
 _ATTEMPTS = 20
+_WRONG_PYTHON = re.compile(r"No module named '?[\w.]+'?|PYTHON_VERSION_MISMATCH|Cannot run program \"[^\"]*\"")
 _EPOCH = datetime.fromtimestamp(0, UTC)
 
 
@@ -50,15 +53,17 @@ def read_events(
 ) -> DataFrame:
     """Returns a copy of the events in these journal directories or `journal_url`s, each once, with the columns of the
     table `events`. It has those from `since` on and before `until`, which need a time zone. The executors need this
-    package, or the zip file of `cqs audit bundle`.
+    package, or the zip file of `cqs audit bundle`. On one machine they use this Python, unless PYSPARK_PYTHON names
+    another.
 
     Warns of damaged lines, and of files that were removed meanwhile. Only an audit tells whether the journal has gaps.
-    Raises JobError if a journal is missing or can't be read, and ValueError for wrong arguments."""
+    Raises JobError if a journal is missing or can't be read, or the executors' Python is unfit, and ValueError for
+    wrong arguments."""
     if not journals:
         raise ValueError("Name at least one journal.")
     period, folders = _Period.of(since, until), [_locate(spark, journal) for journal in journals]
     is_kept = f"{event_in(SUMMARY, BAD)} OR {period.to_sql(timestamp_of('at_ms'))}"
-    with _reporting(", ".join(folders)):
+    with _reporting(", ".join(folders)), _choosing_python(spark):
         paths = sorted({entry.key for entry in list_journal(folders, TimeRange(period.since_ms))})
         read = read_files(spark, paths, lambda rows: _copy(rows.where(is_kept)))
     read.check_version()
@@ -210,6 +215,28 @@ def _locate(spark: SparkSession, path: str | os.PathLike[str]) -> str:
     if not os.fspath(path):
         raise ValueError("A path is empty.")
     return qualify(os.fspath(path)).removesuffix("/") or "/"
+
+
+@contextmanager
+def _choosing_python(spark: SparkSession) -> Iterator[None]:
+    """Gives the local tasks that are defined in the block this Python, unless the user has chosen one. Spark's default
+    is the PATH's `python3`, which is another one if the environment is not activated. Raises JobError if the tasks'
+    Python is unfit."""
+    context = spark.sparkContext
+    before = context.pythonExec
+    if is_local(context.master or "") and before == "python3" and "PYSPARK_PYTHON" not in os.environ:
+        context.pythonExec = sys.executable
+    try:
+        yield
+    except (Py4JJavaError, PySparkException) as error:
+        if not (found := _WRONG_PYTHON.search(str(error))):
+            raise
+        raise JobError(
+            f"The executors' Python, {context.pythonExec}, can't read journals ({found[0]}). Before the session "
+            f"starts, set PYSPARK_PYTHON to a Python that has this package, such as {sys.executable}."
+        ) from None
+    finally:
+        context.pythonExec = before
 
 
 @contextmanager

@@ -5,6 +5,7 @@ import re
 import shutil
 import subprocess
 import sys
+import venv
 from collections import Counter, defaultdict
 from datetime import UTC, datetime, timedelta
 from statistics import median
@@ -234,6 +235,37 @@ def test_example_of_the_guide_runs_from_the_bundle(tmp_path):
     ]
     events = read_stored(SAMPLE / "batch/events", "number").total()
     assert f"cqs_audit.zip/spark_jobs/frames.py {events}\n" in done.stdout
+
+
+@pytest.mark.extended
+@needs("java")
+@pytest.mark.timeout(300)
+def test_events_are_read_by_the_python_of_an_environment_that_is_not_activated(tmp_path):
+    """The PATH's `python3` has no packages. It is used only after the user has chosen it."""
+    venv.create(tmp_path / "bare")
+    script = f"""
+import os
+from pyspark.sql import SparkSession
+from spark_jobs.frames import JobError, read_events
+
+spark = SparkSession.builder.master("local[1]").config("spark.ui.enabled", "false").getOrCreate()
+print(read_events(spark, "{SAMPLE}/journal").count(), spark.sparkContext.pythonExec)
+os.environ["PYSPARK_PYTHON"] = "python3"
+try:
+    read_events(spark, "{SAMPLE}/journal")
+except JobError as error:
+    print(error)
+"""
+    environment = {name: value for name, value in os.environ.items() if not name.startswith(("PYSPARK_", "PYTHONPATH"))}
+    environment |= {"PATH": f"{tmp_path}/bare/bin:{os.environ['PATH']}", "SPARK_LOCAL_IP": "127.0.0.1"}
+    environment |= {"JDK_JAVA_OPTIONS": "-XX:TieredStopAtLevel=1"}
+
+    done = subprocess.run([sys.executable, "-c", script], env=environment, capture_output=True, text=True, check=False)
+
+    assert done.returncode == 0, done.stderr[-3_000:]
+    read, refused = done.stdout.splitlines()
+    assert read == f"{read_stored(SAMPLE / 'batch/events', 'number').total()} python3"
+    assert "No module named" in refused and "set PYSPARK_PYTHON" in refused
 
 
 def test_bundle_lists_the_floor_of_pyarrow_and_replaces_the_list_of_any_release(tmp_path, monkeypatch):
