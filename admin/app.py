@@ -28,11 +28,12 @@ from cqs.errors import (
     ServiceUnavailable,
     StoreUnavailable,
 )
+from cqs.model.queue import QueueName
 from cqs.telemetry.changes.notes import Change, collect
 from cqs.util.fair_semaphore import Permit
 
 from . import responses
-from .actions import log_in, undo
+from .actions import log_in
 from .admission import admit, describe_failure
 from .console import CONSOLE, Console
 from .context import ActionResult, RequestContext
@@ -55,7 +56,6 @@ def make_application(console: Console, receive: Receive, reserve: Reserve) -> we
     """Builds the whole console; it expects paths that start with /ADMIN. `receive` reads the bodies of forms."""
     application = web.Application(middlewares=[_middleware], client_max_size=1)
     application[CONSOLE], application[_COMPILING] = console, asyncio.Lock()
-    undo.listen(console)
     log_in.listen(console)
     application.on_shutdown.append(_shut_down)
     application.router.add_get(PREFIX, _to_root)
@@ -207,5 +207,10 @@ async def _run_action(context: RequestContext, route: Action, form: Form) -> web
 
 
 def _path_target(context: RequestContext) -> str:
-    account, name = context.parts.get("account", ""), context.parts.get("queue") or context.parts.get("topic")
-    return f"{account}/{name}" if name else context.parts.get("user", "")
+    """Returns the queue, topic or user in the path, named as the change log names it for the API."""
+    parts, engine = context.parts, context.console.engine
+    if "queue" in parts:
+        return context.find_arn(QueueName(parts["account"], parts["queue"]))
+    if "topic" in parts:
+        return f"arn:aws:sns:{engine.tuning.region}:{parts['account']}:{parts['topic']}"
+    return parts.get("user", "")

@@ -25,6 +25,7 @@ from .state.live_audit import NOT_ANSWERED, LiveAudit, fetch_live_audit
 from .state.pending import PendingChanges
 from .state.probes import HealthProbe, Probe, RemoteNodesProbe
 from .state.recent_events import RecentEvents
+from .state.relay import Relay
 from .state.result_cache import ResultCache
 
 Servers = Callable[[], Awaitable[Mapping[str, ServerReport]]]
@@ -83,6 +84,7 @@ class Console:
     recent_events: RecentEvents
     jobs: Jobs
     pending_changes: PendingChanges
+    relay: Relay
     health: HealthProbe
     remote_nodes: RemoteNodesProbe
     live_audit: Probe[LiveAudit]
@@ -120,6 +122,7 @@ def make_console(
     """Assembles a console for the engine. `secret` is the cluster's, so that every node can read every cookie.
     `recent_events` must be one of the engine's event listeners; otherwise it receives no events."""
     resources = resources or Resources()
+    pending_changes = pending_changes or PendingChanges(engine.clock, first=engine.rng.randrange(NUMBERS_MAX))
     return Console(
         engine=engine,
         accounts=accounts,
@@ -129,7 +132,8 @@ def make_console(
         change_log=change_log or engine.change_log,
         recent_events=recent_events or RecentEvents(engine.clock),
         jobs=Jobs(engine.clock, first=engine.rng.randrange(NUMBERS_MAX)),
-        pending_changes=pending_changes or PendingChanges(engine.clock, first=engine.rng.randrange(NUMBERS_MAX)),
+        pending_changes=pending_changes,
+        relay=Relay(engine.cluster, pending_changes),
         health=HealthProbe(engine),
         remote_nodes=RemoteNodesProbe(engine),
         live_audit=Probe(partial(fetch_live_audit, about.audit_url, about.metrics_token), engine.clock, NOT_ANSWERED),

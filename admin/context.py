@@ -17,7 +17,7 @@ from .render.links import PREFIX, Links, read_base_path
 from .security.forwarded import client_address, is_secure, read_forwarded
 from .security.roles import Viewer, make_viewer
 from .security.session import Flash, Session
-from .state.pending import PendingChange
+from .state.notices import Notice
 
 QUERY_LENGTH_MAX = 2_000
 
@@ -127,6 +127,12 @@ class RequestContext:
         self.authorize(permission, queue)
         return queue
 
+    def find_arn(self, name: QueueName) -> str:
+        """Returns the ARN of a queue, which need not exist."""
+        engine = self.console.engine
+        queue = engine.registry.get(name)
+        return queue.arn if queue else f"arn:aws:sqs:{engine.tuning.region}:{name.account}:{name.name}"
+
     def may_on_queue(self, permission: str, queue: Queue) -> bool:
         """Returns whether the viewer may do this to a queue of an account that they see."""
         try:
@@ -200,9 +206,9 @@ class RequestContext:
         return web.Response(body=body, status=status, headers=named, content_type="text/html", charset="utf-8")
 
     @property
-    def pending(self) -> list[PendingChange]:
-        """Returns the changes that are about to be made in the account being viewed."""
-        return self.console.pending_changes.in_account(self.account) if self.is_logged_in else []
+    def notices(self) -> list[Notice]:
+        """Returns the changes in the account being viewed that can be undone, or have just ended."""
+        return self.console.pending_changes.notices.list_shown(self.account) if self.is_logged_in else []
 
     @property
     def worker(self) -> str:

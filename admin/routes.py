@@ -46,6 +46,7 @@ from .views import (
     moves,
     new_queue,
     nodes,
+    notices,
     overview,
     pause,
     policy,
@@ -111,6 +112,7 @@ _USER = "/users/{user}"
 
 ROUTES: tuple[Page | Action, ...] = (
     Action("/undo/{number}", undo.act, "Undo", permission="DeleteMessage"),
+    Page("/notices", notices.show),
     Page("/login", login.show, permission=None),
     Action("/login", log_in.act, "LogIn", permission=None, bytes_max=LOGIN_BYTES_MAX, is_logged=False),
     Action("/log-out", log_out.here, "LogOut", permission=VIEW, is_logged=False),

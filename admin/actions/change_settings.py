@@ -1,5 +1,6 @@
 """Changes a queue's settings and tags: only what the user edited is written and logged."""
 
+from aiohttp import web
 from msgspec.structs import replace
 
 from cqs.model.options.kinds import SWITCH
@@ -14,10 +15,11 @@ from ..forms.edits import find_edits, read_shown
 from ..forms.parse import Form
 from ..forms.queue import PLAIN, only_changes, read_settings, read_tags, write_editable
 from ..queries.alarms import find_early_expiries
+from ..views.retention import confirm_retention
 from .undo import offer
 
 
-async def act(context: RequestContext, form: Form) -> ActionResult:
+async def act(context: RequestContext, form: Form) -> ActionResult | web.StreamResponse:
     """Saves the edited settings and tags, and offers to undo that. Raises BadInput, and what `queues.change_settings`
     and `tags.tag` raise."""
     queue = context.queue("SetQueueAttributes")
@@ -30,10 +32,11 @@ async def act(context: RequestContext, form: Form) -> ActionResult:
     wanted = {key: value for key, value in queue.tags.items() if key not in gone} | new
     tags.check_tags(queue.name, wanted)
     await authorize_archive(engine, queue.key, new, context.authorize)
+    planned = replace(queue, settings=replace(queue.settings, **changes), tags=wanted)
     if gone or new:  # A tag that this queue can't have must be refused before the settings are saved.
-        await queue_update.derive(
-            engine, queue, replace(queue, settings=replace(queue.settings, **changes), tags=wanted)
-        )
+        await queue_update.derive(engine, queue, planned)
+    if page := await confirm_retention(context, form, queue, planned):
+        return page
     changed = await queues.change_settings(engine, queue, changes, queue.version) if changes else queue
     if gone:
         context.queue("UntagQueue")

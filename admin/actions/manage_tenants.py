@@ -4,6 +4,8 @@ A pool is a queue whose tenants take turns. A zone is one of its message groups,
 up to the first `/`.
 """
 
+from collections.abc import Sequence
+
 import msgspec
 
 from cqs.errors import QueueDoesNotExist
@@ -72,14 +74,19 @@ async def purge(context: RequestContext, form: Form) -> ActionResult:
         count = await _purge_backlog(context.console.engine, present, selection)
         return [Change(queue.arn, f"{what}: {counted(count, 'message')} deleted")]
 
+    def summarize(lines: Sequence[Change]) -> str:
+        return f"Purged {lines[0].detail}."
+
     pending_changes = context.console.pending_changes
     if not pending_changes.is_on:
-        (done,) = await work()
-        return ActionResult(f"Purged {done.detail}.", path, log_items=[done])
-    will = f"The {what} of {queue.name} will be purged"
-    about = [Change(queue.arn, what)]
-    log_items = schedule(context, "PurgeZone", will, queue.account, about, work, lambda lines: lines[0].error)
-    return ActionResult(f"{will} in {counted(pending_changes.wait_s, 'second')}.", path, log_items=log_items)
+        done = await work()
+        return ActionResult(summarize(done), path, log_items=done)
+    whose = f"The {what} of {queue.name}"
+    log_items = schedule(
+        context, "PurgeZone", whose, "purged", queue.account, [Change(queue.arn, what)], work, summarize
+    )
+    text = f"{whose} will be purged in {counted(pending_changes.wait_s, 'second')}."
+    return ActionResult(text, path, log_items=log_items)
 
 
 async def _purge_backlog(engine: Engine, queue: Queue, selection: Selection) -> int:

@@ -2,7 +2,7 @@
 `cqs.service.topics` raise."""
 
 import json
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from cqs.auth.topics import attach_subscriber, authorize, authorize_endpoint
 from cqs.errors import AccessDenied, NotFound
@@ -21,7 +21,7 @@ from ..context import ActionResult, RequestContext
 from ..forms.edits import find_edits, read_shown
 from ..forms.parse import BadInput, Form
 from ..forms.queue import may_own
-from ..queries.topics import build_caller, build_recovery, count_undelivered, find_topic
+from ..queries.topics import build_caller, build_recovery, count_undelivered, find_target, find_topic
 from ..render.formats import counted
 from ..views.redrive import describe_pauses
 from ..views.topics import write_fields
@@ -60,13 +60,16 @@ async def delete(context: RequestContext, form: Form) -> ActionResult:
         if (await find_topic(await context.reauthorize(), "DeleteTopic")).topic.uid != topic.uid:
             raise NotFound
         await topics.delete(context.console.engine, topic)
-        return [Change(topic.arn, "done")]
+        return [Change(topic.arn, "deleted")]
 
+    what, done = f"Topic {topic.name}", f"Topic {topic.name} was deleted."
     if not pending_changes.is_on:
-        return ActionResult(f"Topic {topic.name} was deleted.", path, log_items=await work())
-    text = f"Topic {topic.name} will be deleted"
-    log_items = schedule(context, "DeleteTopic", text, topic.account, [Change(topic.arn)], work, lambda _: "")
-    return ActionResult(f"{text} in {counted(pending_changes.wait_s, 'second')}.", path, log_items=log_items)
+        return ActionResult(done, path, log_items=await work())
+    log_items = schedule(
+        context, "DeleteTopic", what, "deleted", topic.account, [Change(topic.arn)], work, lambda _: done
+    )
+    text = f"{what} will be deleted in {counted(pending_changes.wait_s, 'second')}."
+    return ActionResult(text, path, log_items=log_items)
 
 
 async def subscribe(context: RequestContext, form: Form) -> ActionResult:
@@ -100,6 +103,7 @@ async def subscribe(context: RequestContext, form: Form) -> ActionResult:
     text = f"The {_name_kind(stored)} was subscribed."
     if stored.is_pending:
         text = "The webhook is pending until its receiver confirms."
+    text += "".join(f" {warning}" for warning in _list_warnings(context, topic, stored))
     return ActionResult(text, context.links.topic(topic), target=topic.arn)
 
 
@@ -188,6 +192,15 @@ def _read_subscriber(context: RequestContext, topic: Topic, text: str) -> tuple[
     if "@" in text and not separator:
         raise BadInput("A webhook's URL begins with http:// or https://. For an address, use `cqs topic subscribe`.")
     return (text, scheme) if separator else (_build_arn(context, topic, text), SQS)
+
+
+def _list_warnings(context: RequestContext, topic: Topic, subscription: Subscription) -> Iterator[str]:
+    """Yields a sentence for each of the subscription's queues that would get nothing."""
+    for arn in subscription.queue_arns:
+        if (target := find_target(context, topic, arn)).problem:
+            kind = "queue" if arn == subscription.endpoint else "dead-letter queue"
+            cure = "it is created" if target.queue is None else "its policy allows the topic to send"
+            yield f"But the {kind} {target.label} {target.problem}, so it gets no messages until {cure}."
 
 
 def _name_kind(subscription: Subscription) -> str:

@@ -8,18 +8,18 @@ from cqs.errors import CqsError, QueueDoesNotExist
 from cqs.model.queue import Queue, QueueName
 from cqs.service import queues
 from cqs.service.engine import Engine
-from cqs.telemetry.changes.notes import Change
+from cqs.telemetry.changes.notes import Change, note
 from cqs.util.aio import run_concurrently
 
 from ..context import ActionResult, RequestContext
 from ..forms.parse import BadInput, Form
+from ..queries.removal import find_unpurgeable, join_names
 from ..render.formats import counted
 from ..views.confirm import QUEUES_MAX, phrase
 from .undo import schedule
 
 Do = Callable[[Engine, Queue], Awaitable[None]]
 FAILURES_SHOWN_MAX = 5
-NAMED_MAX = 3
 CONCURRENCY_MAX = 20
 """How many queues are purged or deleted at a time. With two data centres, each takes seconds."""
 _PAST = {"purge": "purged", "delete": "deleted"}
@@ -46,76 +46,83 @@ async def _each(context: RequestContext, form: Form, verb: str, permission: str,
     path = context.links.queue(QueueName(account, names[0])) if only else context.links.to("/queues")
 
     if context.console.pending_changes.is_on:
-        chosen = {name: context.queue_named(QueueName(account, name), permission) for name in names}
+        chosen = [context.queue_named(QueueName(account, name), permission) for name in names]
         return _schedule(context, account, verb, chosen, permission, do, path)
 
     async def one(name: str) -> None:
         await do(engine, context.queue_named(QueueName(account, name), permission))
 
-    log_items = await _all(account, names, one)
+    log_items = await _all(verb, {name: context.find_arn(QueueName(account, name)) for name in names}, one)
     if all(line.error for line in log_items):
-        raise CqsError(_summarize(verb, log_items))
+        raise _refuse(verb, log_items)
     return ActionResult(_summarize(verb, log_items), path, log_items=log_items)
 
 
 def _schedule(
-    context: RequestContext, account: str, verb: str, chosen: Mapping[str, Queue], permission: str, do: Do, path: str
+    context: RequestContext, account: str, verb: str, chosen: Sequence[Queue], permission: str, do: Do, path: str
 ) -> ActionResult:
     """Schedules the purge or deletion for after the undo delay. It uses the user's permissions at that time, and spares
-    new queues of the same names."""
-    names = list(chosen)
+    new queues of the same names. A purge that would fail then is refused now. Raises BadInput if all are."""
+    past, errors = _PAST[verb], find_unpurgeable(context, chosen) if verb == "purge" else {}
+    refused = [Change(queue.arn, f"not {past}", errors[queue.name]) for queue in chosen if queue.name in errors]
+    accepted = {queue.name: queue for queue in chosen if queue.name not in errors}
+    if not accepted:
+        raise _refuse(verb, refused)
 
     async def work() -> Sequence[Change]:
         present = await context.reauthorize()
 
         async def one(name: str) -> None:
             queue = present.queue_named(QueueName(account, name), permission)
-            if queue.uid != chosen[name].uid:
+            if queue.uid != accepted[name].uid:
                 raise QueueDoesNotExist
             await do(context.console.engine, queue)
 
-        return await _all(account, names, one)
+        return await _all(verb, {name: queue.arn for name, queue in accepted.items()}, one)
 
-    what = names[0] if len(names) == 1 else counted(len(names), "queue")
-    will = f"will be {_PAST[verb]}"
-    about = [Change(f"{account}/{name}") for name in names]
+    names, about = list(accepted), [Change(queue.arn) for queue in accepted.values()]
+    uids = tuple(queue.uid for queue in accepted.values()) if verb == "purge" else ()
     log_items = schedule(
-        context, permission, f"{_named(names)} {will}", account, about, work, lambda lines: _summarize(verb, lines)
+        context, permission, join_names(names, "queue"), past, account, about, work, partial(_summarize, verb), uids
     )
-    return ActionResult(
-        f"{what} {will} in {counted(context.console.pending_changes.wait_s, 'second')}.", path, log_items=log_items
-    )
+    what = names[0] if len(names) == 1 else counted(len(names), "queue")
+    text = f"{what} will be {past} in {counted(context.console.pending_changes.wait_s, 'second')}."
+    return ActionResult(text + _list_failures(verb, refused), path, log_items=[*log_items, *refused])
 
 
-def _named(names: Sequence[str]) -> str:
-    """Joins the names for the undo notice, or the first few if there are many."""
-    shown = names[:NAMED_MAX] if len(names) > NAMED_MAX else names[:-1]
-    rest = counted(len(names) - NAMED_MAX, "more queue") if len(names) > NAMED_MAX else names[-1]
-    return f"{', '.join(shown)} and {rest}" if shown else rest
-
-
-async def _all(account: str, names: Sequence[str], one: Callable[[str], Awaitable[None]]) -> list[Change]:
-    """Runs `one` for each queue concurrently, and returns each outcome as a line for the change log."""
+async def _all(verb: str, arns: Mapping[str, str], one: Callable[[str], Awaitable[None]]) -> list[Change]:
+    """Runs `one` for each queue's name concurrently, and returns each outcome as a line for the change log."""
 
     async def attempt(name: str) -> Change:
-        error = ""
         try:
             await one(name)
-        except CqsError as problem:
-            error = str(problem)
-        return Change(f"{account}/{name}", "" if error else "done", error)
+        except CqsError as error:
+            return Change(arns[name], f"not {_PAST[verb]}", str(error))
+        return Change(arns[name], _PAST[verb])
 
-    return await run_concurrently([partial(attempt, name) for name in names], CONCURRENCY_MAX)
+    return await run_concurrently([partial(attempt, name) for name in arns], CONCURRENCY_MAX)
+
+
+def _refuse(verb: str, log_items: Sequence[Change]) -> BadInput:
+    """Notes each queue's failure for the change log, and returns the error for the page."""
+    for line in log_items:
+        note(*line)
+    return BadInput(_summarize(verb, log_items))
 
 
 def _summarize(verb: str, log_items: Sequence[Change]) -> str:
     """Describes the result in words, for the page."""
-    past = _PAST[verb]
-    done = [line.target.partition("/")[2] for line in log_items if not line.error]
-    failed = [f"{line.target.partition('/')[2]}: {line.error}" for line in log_items if line.error]
+    done = [_name(line) for line in log_items if not line.error]
     what = done[0] if len(done) == 1 else counted(len(done), "queue")
-    text = f"{what} {past}." if done else "Nothing was done."
-    if failed:
-        more = f" and {len(failed) - FAILURES_SHOWN_MAX} more" if len(failed) > FAILURES_SHOWN_MAX else ""
-        text += f" Not {past}: {'; '.join(failed[:FAILURES_SHOWN_MAX])}{more}"
-    return text
+    return (f"{what} {_PAST[verb]}." if done else "Nothing was done.") + _list_failures(verb, log_items)
+
+
+def _list_failures(verb: str, log_items: Sequence[Change]) -> str:
+    """Returns a sentence, after a space, that names the first failures; "" if there are none."""
+    failed = [f"{_name(line)}: {line.error}" for line in log_items if line.error]
+    more = f" and {len(failed) - FAILURES_SHOWN_MAX} more" if len(failed) > FAILURES_SHOWN_MAX else ""
+    return f" Not {_PAST[verb]}: {'; '.join(failed[:FAILURES_SHOWN_MAX])}{more}" if failed else ""
+
+
+def _name(line: Change) -> str:
+    return line.target.split(":", 5)[-1]

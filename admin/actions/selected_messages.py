@@ -36,16 +36,21 @@ async def act(context: RequestContext, form: Form) -> ActionResult:
     is_gone = len(wanted) == 1 and what is not Change.HIDE
     path = context.links.queue(queue, "messages") if is_gone else _back(context, form, queue)
     if what is Change.DELETE and pending_changes.is_on:
+        gone: list[str] = []
 
         async def work() -> list[notes.Change]:
             (await context.reauthorize()).queue_named(queue.key, PERMISSION_OF[what])
-            missed = await change(context.console.engine, queue, wanted, what, sender_id)
-            return _lines(queue, f"deleted, {len(missed)} already gone", wanted)
+            gone.extend(await change(context.console.engine, queue, wanted, what, sender_id))
+            return _lines(queue, f"deleted, {len(gone)} already gone", wanted)
 
-        will = f"{counted(len(wanted), 'message')} of {queue.name} will be deleted"
-        about = _lines(queue, what, wanted)
-        log_items = schedule(context, "ChangeMessages", will, queue.account, about, work, lambda lines: lines[0].error)
-        text = f"{will} in {counted(pending_changes.wait_s, 'second')}, unless consumers delete them first."
+        def summarize(_: object) -> str:
+            done = f"{counted(len(wanted) - len(gone), 'message')} of {queue.name} deleted."
+            return f"{done} {counted(len(gone), 'was', 'were')} already gone." if gone else done
+
+        which, about = f"{counted(len(wanted), 'message')} of {queue.name}", _lines(queue, what, wanted)
+        log_items = schedule(context, "ChangeMessages", which, "deleted", queue.account, about, work, summarize)
+        wait = counted(pending_changes.wait_s, "second")
+        text = f"{which} will be deleted in {wait}, unless consumers delete them first."
     else:
         missed = len(await change(context.console.engine, queue, wanted, what, sender_id, hide_ms))
         text = f"{counted(len(wanted) - missed, 'message')} {_PAST[what]}."

@@ -49,6 +49,10 @@ class Form:
         """Returns every value of that name, as `text` returns it."""
         return [value.replace("\r\n", "\n") for key, value in self._pairs if key == name]
 
+    def items(self) -> list[tuple[str, str]]:
+        """Returns all names and values, as they were sent."""
+        return list(self._pairs)
+
     def has(self, name: str) -> bool:
         return name in self._last
 

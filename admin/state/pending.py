@@ -1,27 +1,37 @@
-"""Changes that can still be undone. Irreversible changes are delayed; settings change at once and can be restored.
+"""Holds the changes that can still be undone. Irreversible changes are delayed; settings change at once and can be
+restored. Each step is posted as a notice (`cqs.admin.state.notices`), which the pages show.
 
-    begin ──► waits UNDO_DELAY_MS, shown on every page with "Undo" ──► done, or failed with a reason
+    begin ──► waits UNDO_DELAY_MS ──► done, or failed with a reason
                        │
                        ├── undone ──────────────────┐
                        └── the server stops ────────┴──► nothing was done
 
-    offer ──► shown on every page with "Undo" for RESTORE_WINDOW_MS ──► expired; undone ──► settings restored
+    offer ──► waits RESTORE_WINDOW_MS ──► expired; undone ──► settings restored
 
-Held in this process's memory: a crash during the delay leaves everything as it was.
+A change is held in this process's memory: a crash during the delay leaves everything as it was.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from collections.abc import Awaitable, Callable, Coroutine
+from dataclasses import dataclass, field
+from typing import NamedTuple
 
 import structlog
+from msgspec.structs import replace
 
 from cqs.errors import CqsError
-from cqs.model.queue import QueueName
+from cqs.model.queue import Queue
 from cqs.util.clock import Clock
 
+from .notices import Notice, Notices, Phase, Restoration
+
 UNDO_DELAY_MS, RESTORE_WINDOW_MS = 10_000, 60_000
-FAILED_SHOWN_MS = 60_000
+DONE_SHOWN_MS, FAILED_SHOWN_MS = 20_000, 60_000
+UNFINISHED_SHOWN_MS = 300_000
+"""How long an overdue change is shown without an outcome, which never comes if its node has died."""
 PENDING_MAX = OFFERS_MAX = 100
+INTERNAL_ERROR = "The console had an internal error. The server's log has the details."
+DROPPED = "The server stopped before it was done."
 _log = structlog.get_logger("cqs.console")
 
 
@@ -29,26 +39,33 @@ class TooManyPendingChanges(CqsError):
     """Raised when PENDING_MAX changes are already pending."""
 
 
-class PendingChange:
-    """Describes a change that is about to be made, or was made and can be undone. If it failed, `problem` says why."""
+class Outcome(NamedTuple):
+    """Says how a delayed change ended. `is_failed` is also true if only a part of it failed."""
 
-    def __init__(self, number: int, text: str, account: str, due_ms: int) -> None:
-        self.number = number
-        self.text = text
-        self.account = account
-        self.due_ms = due_ms
-        self.problem = ""
-        self.target = ""
-        """The target of the change, for the change log: the first of several."""
-        self.task: asyncio.Task[None] | None = None
-        """The task that waits out the time for undoing, or None once that time is over."""
-        self.queue = ""
-        """The name of the queue whose settings can be restored, or "" for a delayed change."""
-        self.tags: Mapping[str, str] = {}
-        """The tags that restoring would set."""
-        self.restore: Callable[[], Awaitable[object]] | None = None
-        self.dropped: Callable[[], Awaitable[object]] | None = None
-        """Called if the server stops before the change is made."""
+    text: str
+    is_failed: bool = False
+
+
+class Work(NamedTuple):
+    """Holds the three ends of a delayed change, of which exactly one is called."""
+
+    do: Callable[[], Awaitable[Outcome]]
+    cancelled: Callable[[str], Awaitable[object]]
+    """Gets the name of the user who has undone the change."""
+    dropped: Callable[[], Awaitable[object]]
+    """Called if the server stops first."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Held:
+    """Holds a change that can be undone. `timer` waits out the time for that."""
+
+    notice: Notice
+    timer: asyncio.Task[None]
+    undo: Callable[[str], Awaitable[object]]
+    dropped: Callable[[], Awaitable[object]] | None = None
+    undoing: asyncio.Lock = field(default_factory=asyncio.Lock)
+    """Keeps the timer, and a second undo, waiting until it is known whether an undo has succeeded."""
 
 
 class PendingChanges:
@@ -67,9 +84,12 @@ class PendingChanges:
         self._clock = clock
         self._wait_ms = wait_ms
         self._pause = pause
-        self._pending: dict[int, PendingChange] = {}
+        self._held: dict[int, _Held] = {}
         self._tasks: set[asyncio.Task[None]] = set()
         self._last = first
+        self.notices = Notices(clock)
+        self.share: Callable[[Notice], Coroutine[object, object, None]] | None = None
+        """Passes a notice on to the other nodes."""
 
     @property
     def is_on(self) -> bool:
@@ -80,104 +100,114 @@ class PendingChanges:
     def wait_s(self) -> int:
         return self._wait_ms // 1_000
 
-    def in_account(self, account: str) -> list[PendingChange]:
-        """Returns the account's pending changes, and those that failed recently."""
-        now_ms = self._clock.now_ms()
-        for one in list(self._pending.values()):
-            if one.problem and now_ms - one.due_ms > FAILED_SHOWN_MS:
-                del self._pending[one.number]
-        return [one for one in self._pending.values() if one.account == account]
-
-    def get(self, number: int) -> PendingChange | None:
-        return self._pending.get(number)
-
-    def begin(
-        self,
-        text: str,
-        account: str,
-        work: Callable[[], Awaitable[str]],
-        dropped: Callable[[], Awaitable[object]] | None = None,
-        target: str = "",
-    ) -> PendingChange:
-        """Runs `work` after the wait; its result says which part failed, "" = none. `dropped` is called instead if the
-        server stops before. `target` is what the change applies to. Raises TooManyPendingChanges."""
-        if sum(one.restore is None for one in self._pending.values()) >= PENDING_MAX:
+    def begin(self, text: str, account: str, work: Work, target: str = "", purged_uids: tuple[int, ...] = ()) -> None:
+        """Does the work after the wait. The other arguments go into its notice. Raises TooManyPendingChanges."""
+        if sum(one.notice.restoration is None for one in self._held.values()) >= PENDING_MAX:
             raise TooManyPendingChanges(f"{PENDING_MAX} changes are already pending. Try again in {self.wait_s} s.")
-        pending = self._add(text, account, self._wait_ms)
-        pending.dropped, pending.target = dropped, target
-        self._start(pending, self._run(pending, work))
-        return pending
+        notice = self._draft(text, account, target, Phase.WAITING, self._wait_ms)
+        notice = replace(notice, shown_until_ms=notice.due_ms + UNFINISHED_SHOWN_MS, purged_uids=purged_uids)
+        self._held[notice.number] = _Held(notice, self.start(self._run(notice, work)), work.cancelled, work.dropped)
+        self._post(notice)
 
     def offer(
-        self, text: str, queue: QueueName, restore: Callable[[], Awaitable[object]], tags: Mapping[str, str] = {}
+        self, text: str, queue: Queue, restoration: Restoration, restore: Callable[[], Awaitable[object]]
     ) -> None:
         """Offers to undo a change of the queue for a while; replaces an earlier offer for that queue. Beyond
-        OFFERS_MAX, the oldest offer is dropped."""
+        OFFERS_MAX, the oldest offer is withdrawn."""
         if not self.is_on:
             return
-        offers = [one for one in self._pending.values() if one.restore is not None]
-        for one in offers:
-            if QueueName(one.account, one.queue) == queue:
-                self._forget(one)
-        if len(offers) >= OFFERS_MAX:
-            self._forget(offers[0])
-        pending = self._add(text, queue.account, RESTORE_WINDOW_MS)
-        pending.queue, pending.restore, pending.target = queue.name, restore, f"{queue.account}/{queue.name}"
-        pending.tags = tags
-        self._start(pending, self._expire(pending))
+        offers = [one.notice for one in self._held.values() if one.notice.restoration is not None]
+        for one in [one for one in offers if one.target == queue.arn] or offers[: max(0, len(offers) + 1 - OFFERS_MAX)]:
+            self._release(one.number)
+            self._post(one, phase=Phase.WITHDRAWN)
+        notice = self._draft(text, queue.account, queue.arn, Phase.OFFERED, RESTORE_WINDOW_MS)
+        notice = replace(notice, restoration=restoration)
+        timer = self.start(self._wait_out(notice, RESTORE_WINDOW_MS, Phase.WITHDRAWN))
+        self._held[notice.number] = _Held(notice, timer, lambda _: restore())
+        self._post(notice)
 
-    async def undo(self, pending: PendingChange) -> bool:
-        """Cancels the change or restores the settings. Returns False if it is too late for that. Raises what restoring
-        raises; then it can be tried again."""
-        if pending.task is None:
+    async def undo(self, number: int, who: str) -> bool:
+        """Cancels the change or restores the settings, for the user `who`. Returns False if this process does not hold
+        the change, or no longer. Raises what restoring raises; then it can be tried again."""
+        if (held := self._held.get(number)) is None:
             return False
-        if pending.restore is not None:
-            await pending.restore()
-        self._forget(pending)
-        return True
+        async with held.undoing:
+            if number not in self._held:
+                return False
+            try:
+                await held.undo(who)
+            except CqsError as error:
+                self._post(held.notice, outcome=str(error))
+                raise
+            self._release(number)
+            self._post(held.notice, phase=Phase.UNDONE)
+            return True
+
+    def start(self, work: Coroutine[object, object, None]) -> asyncio.Task[None]:
+        """Runs the work in a task for which `end` waits."""
+        task = asyncio.create_task(work, name="console_pending")
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return task
 
     async def end(self) -> None:
         """Drops the pending changes when the server stops, and waits for those in progress."""
-        waiting = [one for one in self._pending.values() if one.task is not None]
-        for one in list(self._pending.values()):
-            self._forget(one)
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        waiting = list(self._held.values())
         for one in waiting:
-            if one.dropped is not None:
+            self._release(one.notice.number)
+        for one in waiting:
+            if one.dropped is None:
+                self._post(one.notice, phase=Phase.WITHDRAWN)
+            else:
                 await one.dropped()
+                self._finish(one.notice, Outcome(DROPPED, is_failed=True))
+        while unfinished := [task for task in self._tasks if not task.done()]:
+            await asyncio.wait(unfinished)
 
-    def _add(self, text: str, account: str, wait_ms: int) -> PendingChange:
+    def _draft(self, text: str, account: str, target: str, phase: Phase, wait_ms: int) -> Notice:
         self._last += 1
-        pending = self._pending[self._last] = PendingChange(self._last, text, account, self._clock.now_ms() + wait_ms)
-        return pending
+        end_ms = self._clock.now_ms() + wait_ms
+        return Notice(
+            number=self._last,
+            account=account,
+            text=text,
+            target=target,
+            phase=phase,
+            due_ms=end_ms,
+            shown_until_ms=end_ms,
+        )
 
-    def _start(self, pending: PendingChange, waiting: Coroutine[object, object, None]) -> None:
-        task = pending.task = asyncio.create_task(waiting, name=f"console_pending_{pending.number}")
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+    def _post(self, notice: Notice, **changes: object) -> None:
+        """Shows the next revision of the notice, on all nodes."""
+        notice = self.notices.get(notice.number) or notice
+        notice = replace(notice, revision=notice.revision + 1, **changes)
+        self.notices.put(notice)
+        if self.share is not None:
+            self.start(self.share(notice))
 
-    def _forget(self, pending: PendingChange) -> None:
-        """Removes the change, and cancels its timer. Idempotent."""
-        if pending.task is not None:
-            pending.task.cancel()
-            pending.task = None
-        self._pending.pop(pending.number, None)
+    def _release(self, number: int) -> None:
+        """Ends the time for undoing the change, and cancels its timer. Idempotent."""
+        if held := self._held.pop(number, None):
+            held.timer.cancel()
 
-    async def _expire(self, pending: PendingChange) -> None:
-        await self._pause(RESTORE_WINDOW_MS / 1_000)
-        pending.task = None
-        self._pending.pop(pending.number, None)
+    async def _wait_out(self, notice: Notice, wait_ms: int, then: Phase) -> None:
+        """Waits until the time for undoing is over. An undo cancels this, unless it fails."""
+        await self._pause(wait_ms / 1_000)
+        async with self._held[notice.number].undoing:
+            del self._held[notice.number]
+            self._post(notice, phase=then)
 
-    async def _run(self, pending: PendingChange, work: Callable[[], Awaitable[str]]) -> None:
-        await self._pause(self._wait_ms / 1_000)
-        pending.task = None
-        del self._pending[pending.number]
+    async def _run(self, notice: Notice, work: Work) -> None:
+        await self._wait_out(notice, self._wait_ms, Phase.RUNNING)
         try:
-            pending.problem = await work()
+            outcome = await work.do()
         except CqsError as error:
-            pending.problem = str(error)
+            outcome = Outcome(str(error), is_failed=True)
         except Exception:
-            pending.problem = "The console had an internal error. The server's log has the details."
-            _log.exception("console_change_failed", change=pending.text)
-        if pending.problem:
-            self._pending[pending.number] = pending
+            outcome = Outcome(INTERNAL_ERROR, is_failed=True)
+            _log.exception("console_change_failed", change=notice.text)
+        self._finish(notice, outcome)
+
+    def _finish(self, notice: Notice, outcome: Outcome) -> None:
+        phase, shown_ms = (Phase.FAILED, FAILED_SHOWN_MS) if outcome.is_failed else (Phase.DONE, DONE_SHOWN_MS)
+        self._post(notice, phase=phase, outcome=outcome.text, shown_until_ms=self._clock.now_ms() + shown_ms)

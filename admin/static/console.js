@@ -18,6 +18,7 @@
   const live = one("#live"), period = one("#refresh"), age = one("#age");
   let fresh = Date.now(), due = 0, isWanted = false, before = -1, isStopping = false;
   const refresh = () => { due = Date.now(); document.body.dispatchEvent(new Event("refresh")); };
+  const renew = () => { if (!one('[data-still="form"]')) { isWanted = true; refresh(); } };
   const still = () => live.matches("[data-still]") || one("[data-still]", live) || !live.hasChildNodes();
   if (live && period) {
     const part = period.closest(".refresh");
@@ -123,9 +124,6 @@
     select();
   });
 
-  // What can be undone for a while: gone when the while is over.
-  all("[data-until]").forEach(node => setTimeout(() => node.remove(), Math.max(0, Number(node.dataset.until))));
-
   let going = 0;
   document.addEventListener("keydown", event => {
     if (event.key === "Escape") {
@@ -144,7 +142,7 @@
       "/": () => one("#find")?.focus(), g: () => { going = Date.now(); }, j: () => mark(at + 1), k: () => mark(Math.max(0, at - 1)),
       x: () => { const box = one("input[type=checkbox]", rows()[at] ?? document.createElement("i")); box?.click(); },
       a: () => one(".selected [data-needs-choice]:enabled")?.focus(),
-      r: () => { if (!one('[data-still="form"]')) { isWanted = true; refresh(); } }, "?": () => one("#help")?.showModal(),
+      r: renew, "?": () => one("#help")?.showModal(),
     };
     if (acts[event.key]) { event.preventDefault(); acts[event.key](); }
     else if (event.key === "Enter" && at >= 0 && event.target === document.body) one("a", rows()[at])?.click();
@@ -206,5 +204,5 @@
     open();
   });
   open();
-  window.cqs = { remember, recall, say, refresh };
+  window.cqs = { remember, recall, say, refresh, renew };
 })();

@@ -3,7 +3,7 @@
 import msgspec
 from aiohttp import web
 
-from cqs.telemetry.changes.log import SCAN_MAX, ChangeQuery
+from cqs.telemetry.changes.log import SCAN_MAX, ChangeQuery, ChangeRecord
 
 from ..context import RequestContext
 from ..exports import attachment, table
@@ -35,19 +35,25 @@ async def show(context: RequestContext) -> web.StreamResponse:
 
 async def download_csv(context: RequestContext) -> web.StreamResponse:
     """Exports the matching lines as CSV."""
-    context.viewer.check(MANAGE)
-    lines, is_more = await context.console.change_log.find(_read_query(context), EXPORTED_MAX)
+    lines, name = await _find_exported(context)
     columns = ("who", "role", "address", "action", "target", "detail", "error", "via", "account", "key_id")
     rows = [(iso(line.at_ms), *(getattr(line, name) for name in columns)) for line in lines]
-    return await table(f"changes{'-partial' if is_more else ''}.csv", ("time", *columns), rows)
+    return await table(f"{name}.csv", ("time", *columns), rows)
 
 
 async def download_jsonl(context: RequestContext) -> web.StreamResponse:
     """Exports the matching lines as JSON lines, oldest first."""
-    context.viewer.check(MANAGE)
-    lines, is_more = await context.console.change_log.find(_read_query(context), EXPORTED_MAX)
+    lines, name = await _find_exported(context)
     content = b"".join(msgspec.json.encode(line) + b"\n" for line in reversed(lines))
-    return attachment(content, f"changes{'-partial' if is_more else ''}.jsonl", "application/jsonl")
+    return attachment(content, f"{name}.jsonl", "application/jsonl")
+
+
+async def _find_exported(context: RequestContext) -> tuple[list[ChangeRecord], str]:
+    """Returns the lines of a download and the stem of its name, which says if newer or older lines are left out."""
+    context.viewer.check(MANAGE)
+    query = _read_query(context)
+    lines, is_more = await context.console.change_log.find(query, EXPORTED_MAX)
+    return lines, "changes-partial" if is_more or query.skip else "changes"
 
 
 def _read_query(context: RequestContext) -> ChangeQuery:

@@ -12,6 +12,7 @@ from cqs.util.plural import counted
 
 from ..context import RequestContext
 from ..queries.queue_list import find, read_options
+from ..queries.removal import find_unpurgeable, list_uses
 from ..snippets import queue_url, snippets
 
 QUEUES_MAX, SNIPPETS_MAX = 500, 20
@@ -26,9 +27,14 @@ async def show(context: RequestContext) -> web.StreamResponse:
     chosen = _chosen(context)
     shown = list(zip(chosen, await _counts(context, chosen[:QUEUES_MAX]), strict=False))
     known = [counts for _, counts in shown if counts is not None]
+    handled = chosen[:QUEUES_MAX]
+    warnings = (
+        list(find_unpurgeable(context, handled).values()) if verb == "purge" else await list_uses(context, handled)
+    )
     return context.page(
         "confirm.html",
         verb=verb,
+        warnings=warnings,
         shown=shown,
         total=sum(one.ready + one.in_flight + one.delayed for one in known),
         is_known=len(known) == len(shown),

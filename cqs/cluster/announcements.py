@@ -1,5 +1,5 @@
-"""Announcements tell all nodes, through the store, that something changed: a queue, a move task, or the data centre
-that serves a queue.
+"""Announcements tell all nodes, through the store, that something changed: a queue, a move task, the data centre
+that serves a queue, or a change that a console can undo.
 
     publish ──► outbox ──► store ──► inbox of every node, at its next heartbeat ──► applied ──► cleared
 
@@ -7,6 +7,7 @@ The store delivers an announcement to a node only once, so both boxes keep their
 """
 
 import contextlib
+from collections.abc import Callable
 
 import structlog
 
@@ -25,6 +26,8 @@ class Announcements:
         self._publishing = 0
         self.outbox: list[Announcement] = []
         self.inbox: list[Announcement] = []
+        self.listeners: dict[str, Callable[[str], None]] = {}
+        """The functions that get the subject of each announcement of a kind as it arrives. They must not raise."""
         self.has_missed = False
         """Whether some announcements were too old to be read. If so, everything that they could concern must be
         reloaded."""
@@ -52,10 +55,13 @@ class Announcements:
             self.outbox.remove(announcement)
 
     async def receive(self) -> None:
-        """Adds new announcements to the inbox. Raises StoreUnavailable."""
+        """Adds new announcements to the inbox, and passes them to their listeners. Raises StoreUnavailable."""
         received = await self._coordination.read_announcements()
         self.inbox += received or ()
         self.has_missed |= received is None
+        for one in received or ():
+            if listener := self.listeners.get(one.kind):
+                listener(one.subject)
 
     def clear_inbox(self) -> None:
         """Empties the inbox, once everything received has been applied."""

@@ -202,6 +202,11 @@ class Queue(msgspec.Struct, frozen=True, kw_only=True, gc=False):
         return self.tags.get(EXPIRED_TAG) == DEAD_LETTER
 
     @property
+    def is_own_dead_letter_queue(self) -> bool:
+        redrive = self.settings.redrive
+        return redrive is not None and name_of_arn(redrive.target_arn) == self.key
+
+    @property
     def archive_key(self) -> QueueName | None:
         """The name of the queue that keeps its deleted messages, if it has one."""
         return QueueName(self.account, self.flow.archive) if self.flow and self.flow.archive else None

@@ -14,6 +14,7 @@ that starts consumers by those counts would start none. Where several data centr
 the shards that its own data centre serves, since a fill would take a shard over from the other.
 """
 
+import asyncio
 import math
 from collections import Counter
 from collections.abc import Iterable, Sequence
@@ -35,6 +36,7 @@ STORED_MAX = 20_000
 ESTIMATE_WAITS_MS = FILL_WAITS_MS[:6]
 ESTIMATE_SCAN_S = 0.3
 """How long an estimate goes on counting in the store, unless it has found no ready message yet."""
+OLDER_SCAN_S = 2.0
 _SUMMED = [name for name in Counts.__struct_fields__ if name not in ("oldest_ms", "head_ms")]
 
 
@@ -125,6 +127,19 @@ async def _scan(engine: Engine, queue: Queue, until_s: float = math.inf) -> tupl
         scanned += len(page)
         if scanned > STORED_MAX or (found.ready and engine.clock.monotonic_s() >= until_s):
             return found, False
+    return found, True
+
+
+async def count_older(engine: Engine, queue: Queue, age_ms: int) -> tuple[int, bool]:
+    """Counts the unexpired messages that are at least `age_ms` old, in the store, and returns whether these are all. It
+    stops after OLDER_SCAN_S. A moved message keeps its age, so it may be anywhere. Raises StoreUnavailable."""
+    now_ms, until_s, found = engine.clock.now_ms(), engine.clock.monotonic_s() + OLDER_SCAN_S, 0
+    for shard in queue.list_readable():
+        async for page in engine.coherence.entries.scan(shard):
+            if engine.clock.monotonic_s() >= until_s:
+                return found, False
+            found += sum(age_ms <= now_ms - entry.sent_ms < queue.settings.retention_ms for entry in page)
+            await asyncio.sleep(0)
     return found, True
 
 

@@ -160,12 +160,12 @@ async def purge(engine: Engine, queue: Queue) -> None:
     gone; messages sent later are kept. Raises PurgeQueueInProgress within 60 s of the last purge (if that rule is on),
     and as `delete`."""
     before = await engine.coherence.registry_sync.reread(queue)  # A purge that this node missed would pass for its own.
-    _check_purge(engine, before)
+    check_purge(engine, before)
     await engine.coherence.filler.create_empty(_next_generation(engine, before))
 
     def change(current: Queue) -> Queue:
         if current.generation != before.generation:
-            _check_purge(engine, current)
+            check_purge(engine, current)
             return current
         return _next_generation(engine, current)
 
@@ -313,7 +313,8 @@ async def _check_wait(engine: Engine, key: QueueName) -> None:
         raise QueueDeletedRecently
 
 
-def _check_purge(engine: Engine, queue: Queue) -> None:
+def check_purge(engine: Engine, queue: Queue) -> None:
+    """Raises PurgeQueueInProgress or UnsupportedOperation if the queue can't be purged now."""
     is_waiting = 0 <= engine.clock.now_ms() - queue.purged_ms < limits.PURGE_WAIT_MS
     if engine.tuning.is_purge_wait_on and is_waiting:
         raise PurgeQueueInProgress(queue.name)

@@ -13,6 +13,7 @@ from cqs.node import statistics
 from cqs.service import queues
 from tests.console.desk import make_desk
 from tests.console.forms import read_fields
+from tests.console.notices import list_notices
 from tests.support.engine import ACCOUNT, make_bench
 
 pytestmark = pytest.mark.slow
@@ -64,7 +65,7 @@ async def test_no_form_sets_an_archive_to_which_the_user_may_not_send():
         return await desk.post(f"{ORDERS}/settings", form | {"tags": tags})
 
     await save("")
-    (offer,) = desk.console.pending_changes.in_account(ACCOUNT)
+    (offer,) = list_notices(desk)
     form = await read("/queues/new", "/queues/create") | {"name": "new", "tags": "cqs:archive = kept"}
     for seen in (
         await desk.post(f"/undo/{offer.number}"),

@@ -18,12 +18,13 @@ from cqs.model.queue import QueueName
 from cqs.service import queues
 from cqs.telemetry.changes import log as change_log
 from cqs.telemetry.changes.log import ChangeLog, ChangeQuery, ChangeRecord
+from cqs.telemetry.changes.notes import collect
 from tests.console.desk import Desk, make_desk
 from tests.console.hostile import TEXTS
 from tests.console.message_helpers import ORDERS, there
+from tests.console.notices import finish, list_notices
 from tests.support.engine import ACCOUNT, make_bench
 from tests.support.patching import replace_in
-from tests.support.waiting import yield_until
 
 pytestmark = pytest.mark.slow
 
@@ -278,9 +279,7 @@ async def test_an_administrator_of_an_account_sees_what_others_did_to_its_queues
 
     seen = (await desk.get("/changes.csv")).text
 
-    assert f"{OTHER}/orders" in seen
-    assert f":{OTHER}:orders" in seen
-    assert f"{ACCOUNT}/orders" not in seen
+    assert seen.count(f"arn:aws:sqs:us-east-1:{OTHER}:orders,") == 2
     assert f":{ACCOUNT}:orders" not in seen
 
 
@@ -305,28 +304,25 @@ async def patient(over: asyncio.Event, tmp_path: Path) -> AsyncIterator[Desk]:
     await desk.client.close()
 
 
+def arn(name: str) -> str:
+    return f"arn:aws:sqs:us-east-1:{ACCOUNT}:{name}"
+
+
 async def told(desk: Desk, action: str) -> list[ChangeRecord]:
     """Returns the log's lines, oldest first."""
     lines, _ = await desk.console.change_log.find(ChangeQuery(action=action), 1_000)
     return lines[::-1]
 
 
-async def settled(desk: Desk) -> None:
-    await yield_until(
-        lambda: not [one for one in desk.console.pending_changes.in_account(ACCOUNT) if one.task is not None]
-    )
-    await desk.console.pending_changes.end()
-
-
 async def test_what_is_done_later_is_written_when_asked_for_and_when_done(patient: Desk, over: asyncio.Event) -> None:
     await patient.post("/queues/delete", {"chosen": ["orders", "mails"]}, typed="delete 2 queues")
     asked = [(line.target, line.detail) for line in await told(patient, "DeleteQueue")]
     over.set()
-    await settled(patient)
+    await finish(patient)
 
-    assert asked == [(f"{ACCOUNT}/{name}", "to be done in 10 seconds") for name in ("orders", "mails")]
+    assert asked == [(arn(name), "to be deleted in 10 seconds") for name in ("orders", "mails")]
     done = [(line.target, line.detail, line.error) for line in (await told(patient, "DeleteQueue"))[2:]]
-    assert done == [(f"{ACCOUNT}/{name}", "done", "") for name in ("orders", "mails")]
+    assert done == [(arn(name), "deleted", "") for name in ("orders", "mails")]
 
 
 @pytest.mark.parametrize(
@@ -346,7 +342,7 @@ async def test_what_waits_is_named(patient: Desk, names: list[str], told: str) -
 
     await patient.post("/queues/purge", {"chosen": names}, typed=typed)
 
-    assert [one.text for one in patient.console.pending_changes.in_account(ACCOUNT)] == [told]
+    assert [one.text for one in list_notices(patient)] == [told]
 
 
 async def test_what_fails_later_is_written_for_each_queue(patient: Desk, over: asyncio.Event) -> None:
@@ -354,11 +350,11 @@ async def test_what_fails_later_is_written_for_each_queue(patient: Desk, over: a
     engine = patient.bench.engine
     await queues.delete(engine, engine.registry.find(QueueName(ACCOUNT, "mails")))
     over.set()
-    await settled(patient)
+    await finish(patient)
 
     orders, mails = (await told(patient, "PurgeQueue"))[2:]
-    assert (orders.target, orders.error) == (f"{ACCOUNT}/orders", "")
-    assert mails.target == f"{ACCOUNT}/mails"
+    assert (orders.target, orders.error) == (arn("orders"), "")
+    assert mails.target == arn("mails")
     assert "does not exist" in mails.error
 
 
@@ -373,21 +369,60 @@ async def test_a_change_that_breaks_is_written_as_failed(
     monkeypatch.setattr(patient.accounts, "identities", broken)
     monkeypatch.setattr(type(patient.bench.store), "save", lambda *_: broken())
     over.set()
-    await settled(patient)
+    await finish(patient)
 
     assert [line.error for line in await told(patient, "PurgeQueue")] == ["", "the store is away"]
 
 
 async def test_what_is_called_off_is_written_with_its_name(patient: Desk) -> None:
     await patient.post("/queues/purge", chosen="orders", typed="orders")
-    (pending,) = patient.console.pending_changes.in_account(ACCOUNT)
+    (pending,) = list_notices(patient)
     await patient.post(f"/undo/{pending.number}")
 
     (line,) = await told(patient, "Undo")
     assert (line.target, line.detail) == (
-        f"{ACCOUNT}/orders",
+        arn("orders"),
         "Cancelled: nothing was done. (orders will be purged)",
     )
+
+
+async def test_each_queue_of_a_cancelled_deletion_has_its_outcome(patient: Desk) -> None:
+    names = [(await patient.bench.create(f"q{place}")).name for place in range(5)]
+    await patient.post("/queues/delete", {"chosen": names}, typed="delete 5 queues")
+    await patient.post("/undo/1")
+
+    cancelled = [(line.target, line.detail) for line in (await told(patient, "DeleteQueue"))[5:]]
+    assert cancelled == [(arn(name), "not deleted, cancelled by local") for name in names]
+    assert f"{arn('q3')} not deleted, cancelled by local" in (await patient.get("/changes?q=q3")).words
+
+
+@pytest.mark.parametrize(("verb", "do"), [("purge", queues.purge), ("delete", queues.delete)])
+async def test_the_console_writes_an_outcome_as_the_api_does(patient: Desk, over: asyncio.Event, verb, do) -> None:
+    engine = patient.bench.engine
+    with collect() as noted:
+        await do(engine, engine.registry.find(QueueName(ACCOUNT, "mails")))
+    await patient.post(f"/queues/{verb}", chosen="orders", typed="orders")
+    over.set()
+    await finish(patient)
+
+    line = (await told(patient, f"{verb.title()}Queue"))[-1]
+    assert [(line.target.replace("orders", "mails"), line.detail, line.error)] == noted
+
+
+async def test_a_refused_change_names_its_queue_as_the_api_does(patient: Desk) -> None:
+    await patient.post(f"{ORDERS}/policy/remove", label="missing")
+
+    assert [line.target for line in await told(patient, "RemovePermission")] == [arn("orders")]
+
+
+@pytest.mark.parametrize("kind", ["csv", "jsonl"])
+async def test_an_older_page_offers_all_changes_for_download(patient: Desk, kind: str) -> None:
+    for name in ("first", "second"):
+        await patient.post("/queues/create", name=name)
+
+    assert f'href="/ADMIN/changes.{kind}?q=created"' in (await patient.get("/changes?q=created&skip=1")).text
+    assert "partial" not in (await patient.get(f"/changes.{kind}?q=created")).headers["Content-Disposition"]
+    assert "partial" in (await patient.get(f"/changes.{kind}?q=created&skip=1")).headers["Content-Disposition"]
 
 
 async def test_what_a_server_that_ends_has_not_done_is_written(patient: Desk) -> None:
@@ -405,7 +440,7 @@ async def test_every_message_that_was_deleted_is_named(patient: Desk, over: asyn
     chosen = [one.message.message_id for one in await there(patient, queue)]
     await patient.post(f"{ORDERS}/messages/chosen", {"do": "delete", "chosen": chosen})
     over.set()
-    await settled(patient)
+    await finish(patient)
 
     lines = await told(patient, "ChangeMessages")
     for part in (lines[: len(lines) // 2], lines[len(lines) // 2 :]):

@@ -8,6 +8,7 @@ import pytest
 
 from cqs.admin.state.jobs import Job
 from tests.console.desk import Desk
+from tests.console.notices import list_notices
 from tests.support.engine import ACCOUNT
 
 pytestmark = pytest.mark.slow
@@ -27,13 +28,13 @@ async def pair(desk: Desk) -> AsyncIterator[tuple[Desk, Desk]]:
 
 async def test_an_undo_that_comes_to_the_wrong_node_calls_off_nothing_else(pair: tuple[Desk, Desk]) -> None:
     here, there = pair
-    (meant,) = here.console.pending_changes.in_account(ACCOUNT)
+    (meant,) = list_notices(here)
 
     words = (await there.post(f"/undo/{meant.number}")).words
 
     assert "Cancelled" not in words
-    assert [one.text for one in there.console.pending_changes.in_account(ACCOUNT)] == ["mails will be purged"]
-    assert here.console.pending_changes.in_account(ACCOUNT) == [meant]
+    assert [one.text for one in list_notices(there)] == ["mails will be purged"]
+    assert list_notices(here) == [meant]
 
 
 async def test_a_job_is_not_stopped_in_place_of_another_nodes(pair: tuple[Desk, Desk]) -> None:

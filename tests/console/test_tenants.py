@@ -21,9 +21,9 @@ from cqs.service.pools import tenants, zones
 from cqs.service.send import send_batch
 from tests.console.desk import Desk, Seen, make_desk
 from tests.console.hostile import TEXTS, let_through
+from tests.console.notices import finish
 from tests.console.pages import JOBS
 from tests.support.engine import ACCOUNT, Bench, make_bench
-from tests.support.waiting import yield_until
 
 pytestmark = pytest.mark.slow
 
@@ -262,7 +262,7 @@ async def test_a_purge_waits_and_can_be_undone(patient: Desk, over: asyncio.Even
 
     await patient.post("/undo/1")
     over.set()
-    await yield_until(lambda: not patient.console.pending_changes.in_account(ACCOUNT))
+    await finish(patient)
     await patient.console.pending_changes.end()
 
     assert await left(patient) == ["first", "later", "loose", "second"]
@@ -275,7 +275,7 @@ async def test_a_pending_purge_spares_a_new_pool_of_the_same_name(patient: Desk,
     await create_pool(patient.bench)
 
     over.set()
-    await yield_until(lambda: any(one.problem for one in patient.console.pending_changes.in_account(ACCOUNT)))
+    assert await finish(patient) == ["failed"]
 
     assert len(await left(patient)) == 5
 

@@ -5,13 +5,14 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from cqs.admin.state.pending import FAILED_SHOWN_MS, RESTORE_WINDOW_MS, UNDO_DELAY_MS, PendingChanges
+from cqs.admin.state.pending import DONE_SHOWN_MS, FAILED_SHOWN_MS, RESTORE_WINDOW_MS, UNDO_DELAY_MS, PendingChanges
 from cqs.model.identity import Role
 from cqs.model.queue import QueueName
 from cqs.service import queues
 from cqs.service.topics import topics
 from tests.console.desk import Desk, make_desk
 from tests.console.message_helpers import there
+from tests.console.notices import finish, list_notices
 from tests.console.topic_helpers import make_topic
 from tests.support.engine import ACCOUNT, make_bench
 from tests.support.waiting import yield_until
@@ -48,10 +49,6 @@ async def ready(desk: Desk) -> int:
     return (await desk.bench.counts(queue)).ready
 
 
-async def done(desk: Desk) -> None:
-    await yield_until(lambda: not desk.console.pending_changes.in_account(ACCOUNT))
-
-
 async def purge(desk: Desk) -> str:
     return (await desk.post("/queues/purge", chosen="orders", typed="orders")).words
 
@@ -80,7 +77,7 @@ async def test_a_topic_is_deleted_when_the_time_is_over_unless_it_was_replaced(
     new = await make_topic(engine, "replaced", {})
 
     over.set()
-    await yield_until(lambda: all(one.problem for one in patient.console.pending_changes.in_account(ACCOUNT)))
+    assert await finish(patient) == ["done", "failed"]
 
     assert await topics.list_all(engine) == [new]
     assert "Topic does not exist" in (await patient.get("/")).words
@@ -91,7 +88,7 @@ async def test_a_purge_that_was_called_off_is_never_done(patient: Desk, over: as
 
     words = (await patient.post("/undo/1")).words
     over.set()
-    await done(patient)
+    await finish(patient)
 
     assert "Cancelled: nothing was done." in words
     assert await ready(patient) == 2
@@ -108,7 +105,7 @@ async def test_what_waits_is_not_done_to_a_namesake_made_meanwhile(
     await patient.bench.send(await patient.bench.create("orders"), "another")
 
     over.set()
-    await yield_until(lambda: any(one.problem for one in patient.console.pending_changes.in_account(ACCOUNT)))
+    assert await finish(patient) == ["failed"]
 
     assert await ready(patient) == 1
 
@@ -132,7 +129,7 @@ async def test_what_waits_is_not_done_for_a_user_who_may_not_any_more(
         await patient.accounts.set_role("bob", role)
 
     over.set()
-    await yield_until(lambda: any(one.problem for one in patient.console.pending_changes.in_account(ACCOUNT)))
+    assert await finish(patient) == ["failed"]
 
     assert await ready(patient) == 2
 
@@ -147,13 +144,7 @@ async def test_what_waits_ends_with_all_sessions_of_its_user_but_not_with_one(
     await patient.post(way_out)
 
     over.set()
-    await yield_until(
-        lambda: (
-            patient.console.pending_changes.get(1) is None
-            or patient.console.pending_changes.in_account(ACCOUNT)[0].problem != ""
-        )
-    )
-    await patient.console.pending_changes.end()
+    await finish(patient)
 
     assert await ready(patient) == left
 
@@ -163,9 +154,9 @@ async def test_what_waits_is_shown_in_the_account_of_its_queue(patient: Desk) ->
 
     await patient.post("/queues/purge", chosen="theirs", typed="theirs", account="111122223333")
 
-    assert [one.text for one in patient.console.pending_changes.in_account("111122223333")] == ["theirs will be purged"]
-    assert not patient.console.pending_changes.in_account(ACCOUNT)
-    assert "111122223333/theirs" in (await patient.get("/changes")).words
+    assert [one.text for one in list_notices(patient, "111122223333")] == ["theirs will be purged"]
+    assert not list_notices(patient)
+    assert ":111122223333:theirs" in (await patient.get("/changes")).words
 
 
 async def test_deleting_a_queue_can_be_called_off(patient: Desk) -> None:
@@ -184,7 +175,7 @@ async def test_deleting_messages_can_be_called_off_or_is_done(patient: Desk, ove
 
     words = (await patient.post(f"/q/{ACCOUNT}/orders/messages/chosen", {"do": "delete", "chosen": one})).words
     over.set()
-    await done(patient)
+    await finish(patient)
     await patient.console.pending_changes.end()
 
     assert "1 message of orders will be deleted in 10 seconds" in words
@@ -193,13 +184,54 @@ async def test_deleting_messages_can_be_called_off_or_is_done(patient: Desk, ove
 
 async def test_what_fails_later_is_told_for_a_while(patient: Desk, over: asyncio.Event) -> None:
     await purge(patient)
-    await purge(patient)
+    await queues.purge(patient.bench.engine, patient.bench.engine.registry.find(ORDERS))
     over.set()
-    await yield_until(lambda: any(one.problem for one in patient.console.pending_changes.in_account(ACCOUNT)))
+    assert await finish(patient) == ["failed"]
 
     assert "Not done. orders will be purged: Nothing was done. Not purged" in (await patient.get("/")).words
     patient.bench.clock.advance_ms(UNDO_DELAY_MS + FAILED_SHOWN_MS + 1)
     assert "Not done." not in (await patient.get("/")).words
+
+
+async def test_what_was_done_is_told_for_a_while(patient: Desk, over: asyncio.Event) -> None:
+    await purge(patient)
+    assert "data-unfinished" in (await patient.get("/notices", HX_Request="true")).text
+    over.set()
+    await finish(patient)
+
+    assert (await patient.get("/notices", HX_Request="true")).words == "Done. orders purged."
+    patient.bench.clock.advance_ms(DONE_SHOWN_MS)
+    assert "Done." not in (await patient.get("/")).words
+
+
+@pytest.mark.parametrize("is_first_done", [False, True])
+async def test_a_second_purge_within_a_minute_is_refused_at_once(
+    patient: Desk, over: asyncio.Event, is_first_done: bool
+) -> None:
+    rule = "Only one PurgeQueue operation on orders is allowed every 60 seconds."
+    await patient.bench.create("mails")
+    await purge(patient)
+    if is_first_done:
+        over.set()
+        await finish(patient)
+        over.clear()
+
+    assert rule in (await patient.get("/queues/sure?do=purge&chosen=orders")).words
+    alone = await purge(patient)
+    together = (await patient.post("/queues/purge", {"chosen": ["orders", "mails"]}, typed="purge 2 queues")).words
+
+    assert "Nothing was done. Not purged: orders:" in alone
+    assert rule in alone
+    assert "in 10 seconds" not in alone
+    assert "mails will be purged in 10 seconds. Not purged: orders:" in together
+    assert [one.text for one in list_notices(patient)] == ["orders will be purged", "mails will be purged"]
+
+
+async def test_a_purge_that_was_called_off_does_not_hold_up_the_next(patient: Desk) -> None:
+    await purge(patient)
+    await patient.post("/undo/1")
+
+    assert "orders will be purged in 10 seconds." in await purge(patient)
 
 
 async def test_a_server_that_ends_does_nothing_that_still_waits(patient: Desk) -> None:
@@ -222,4 +254,4 @@ async def test_nobody_calls_off_what_is_none_of_his_business(patient: Desk) -> N
         assert page.status == 403 or "Too late" in page.words
         assert "Undo" not in (await patient.get("/")).words
 
-    assert len(patient.console.pending_changes.in_account(ACCOUNT)) == 1
+    assert len(list_notices(patient)) == 1

@@ -4,15 +4,18 @@ import asyncio
 from collections.abc import AsyncIterator
 
 import pytest
+from msgspec.structs import replace
 
+from cqs.admin.state.notices import Restoration
 from cqs.admin.state.pending import OFFERS_MAX, RESTORE_WINDOW_MS, PendingChanges
 from cqs.errors import StoreUnavailable
 from cqs.model.identity import Role
 from cqs.model.queue import Queue, QueueName
-from cqs.service import queues
+from cqs.service import counts, queues
 from tests.console.desk import Desk, Seen, make_desk
+from tests.console.forms import read_form
+from tests.console.notices import finish, list_notices
 from tests.support.engine import ACCOUNT, make_bench
-from tests.support.waiting import yield_until
 
 pytestmark = pytest.mark.slow
 
@@ -53,7 +56,7 @@ async def save(desk: Desk, **changes: str) -> Seen:
 
 
 def number(desk: Desk) -> int:
-    return desk.console.pending_changes.in_account(ACCOUNT)[-1].number
+    return list_notices(desk)[-1].number
 
 
 async def test_settings_and_tags_are_put_back_in_one_step(desk: Desk) -> None:
@@ -65,7 +68,7 @@ async def test_settings_and_tags_are_put_back_in_one_step(desk: Desk) -> None:
     assert "orders was changed: VisibilityTimeout=120, tag team=b, tag stage=c. It can be undone until" in page.words
     undone = await desk.post(f"/undo/{number(desk)}")
 
-    assert "Restored to what it was." in undone.words
+    assert "The settings were restored." in undone.words
     assert (now(desk).settings, now(desk).tags) == (before.settings, before.tags)
     assert await desk.bench.store.find(NAME) == now(desk)
     assert "Too late" in (await desk.post("/undo/2")).words
@@ -85,7 +88,7 @@ async def test_only_the_last_change_of_a_queue_can_be_put_back(desk: Desk) -> No
     await save(desk, visibility_ms="2 m")
     await save(desk, visibility_ms="3 m")
 
-    assert len(desk.console.pending_changes.in_account(ACCOUNT)) == 1
+    assert len(list_notices(desk)) == 1
     await desk.post(f"/undo/{number(desk)}")
     assert now(desk).settings.visibility_ms == 120_000
 
@@ -104,7 +107,7 @@ async def test_when_the_minute_is_over_nothing_is_put_back(desk: Desk, over: asy
     await save(desk, visibility_ms="2 m")
     last = number(desk)
     over.set()
-    await yield_until(lambda: not desk.console.pending_changes.in_account(ACCOUNT))
+    await finish(desk)
 
     assert "Too late" in (await desk.post(f"/undo/{last}")).words
     assert now(desk).settings.visibility_ms == 120_000
@@ -174,7 +177,80 @@ async def test_offers_are_bounded_and_never_hold_up_a_purge(desk: Desk) -> None:
         pass
 
     for place in range(OFFERS_MAX + 5):
-        pending_changes.offer("changed", QueueName(ACCOUNT, f"q{place}"), nothing)
+        queue = replace(now(desk), name=f"q{place}")
+        restoration = Restoration(queue=queue.name, tags={}, new_tags={}, retention_ms=1, is_retention_longer=False)
+        pending_changes.offer(queue.name, queue, restoration, nothing)
 
-    kept = pending_changes.in_account(ACCOUNT)
-    assert (len(kept), kept[0].queue) == (OFFERS_MAX, "q5")
+    kept = list_notices(desk)
+    assert (len(kept), kept[0].text) == (OFFERS_MAX, "q5")
+
+
+async def send_old_and_new(desk: Desk) -> None:
+    """Leaves three messages that are five minutes old, one of them in flight, and a new one."""
+    await desk.bench.send(now(desk), "a", "b", "c")
+    desk.bench.clock.advance_ms(300_000)
+    await desk.bench.receive(now(desk), 1)
+    await desk.bench.send(now(desk), "new")
+
+
+async def confirm(desk: Desk, page: Seen, action: str, typed: str = "orders") -> Seen:
+    return await desk.post(action, read_form(page, f'class="field" action="/ADMIN{action}"'), typed=typed)
+
+
+async def test_a_shorter_retention_is_confirmed_with_the_number_of_messages_that_it_deletes(desk: Desk) -> None:
+    await send_old_and_new(desk)
+    before = now(desk)
+
+    page = await save(desk, retention_ms="4 m", tags="team = <a>\nstage = b")
+    assert "from 4 days to 4 minutes" in page.words
+    assert "deleted permanently, including those in flight: 3 messages now." in page.words
+    page = await confirm(desk, page, f"{ORDERS}/settings", "other")
+    assert "Nothing was done" in page.words
+    assert now(desk) == before
+
+    assert "Saved." in (await confirm(desk, page, f"{ORDERS}/settings")).words
+    assert (now(desk).settings.retention_ms, now(desk).tags) == (240_000, {"team": "<a>", "stage": "b"})
+    undone = await desk.post(f"/undo/{number(desk)}")
+    assert "Messages that expired under the shorter retention period do not come back." in undone.words
+
+
+async def test_a_shorter_retention_that_deletes_nothing_is_saved_at_once(desk: Desk) -> None:
+    await send_old_and_new(desk)
+
+    assert "Saved." in (await save(desk, retention_ms="6 m")).words
+
+
+async def test_a_queue_that_is_too_deep_to_count_is_not_taken_for_unharmed(
+    desk: Desk, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await send_old_and_new(desk)
+    monkeypatch.setattr(counts, "OLDER_SCAN_S", 0)
+
+    assert "an unknown number of messages" in (await save(desk, retention_ms="6 m")).words
+
+
+async def test_messages_that_expire_into_the_dead_letter_queue_are_not_called_deleted(desk: Desk) -> None:
+    await desk.bench.create("dead")
+    await send_old_and_new(desk)
+
+    page = await save(
+        desk, retention_ms="4 m", dead_letter="dead", receive_count_max="5", tags="cqs:expired = dead-letter"
+    )
+
+    assert "moved to the dead-letter queue, including those in flight: 3 messages" in page.words
+
+
+async def test_an_undo_that_shortens_the_retention_is_confirmed_too(desk: Desk) -> None:
+    await save(desk, retention_ms="1 m")
+    await desk.bench.send(now(desk), "a", "b")
+    desk.bench.clock.advance_ms(50_000)
+    await save(desk, retention_ms="4 d")
+    desk.bench.clock.advance_ms(30_000)
+    path = f"/undo/{number(desk)}"
+
+    page = await desk.post(path)
+    assert "including those in flight: 2 messages now." in page.words
+    assert now(desk).settings.retention_ms == 4 * 86_400_000
+
+    assert "The settings were restored." in (await confirm(desk, page, path)).words
+    assert now(desk).settings.retention_ms == 60_000

@@ -103,7 +103,7 @@ def test_changed_settings_are_put_back(eye: Eye, sqs: Any) -> None:
     page.get_by_role("button", name="Save", exact=True).click()
     page.locator(".strip", has_text="regretted was changed").get_by_role("button", name="Undo").click()
 
-    expect(flash(page)).to_have_text("Restored to what it was.")
+    expect(flash(page)).to_have_text("The settings were restored.")
     expect(page.get_by_label("Visibility timeout")).to_have_value("45 s")
     answer = sqs.get_queue_attributes(QueueUrl=url, AttributeNames=["VisibilityTimeout"])
     assert answer["Attributes"] == {"VisibilityTimeout": "45"}

@@ -1,0 +1,39 @@
+"""Confirmation before a shorter retention period removes messages: how many, and a text to type."""
+
+from aiohttp import web
+
+from cqs.model.queue import Queue
+from cqs.service.counts import count_older
+from cqs.util.plural import count_period
+
+from ..context import RequestContext
+from ..forms.parse import Form
+from ..render.links import PREFIX
+from ..responses import read_back_path
+from ..security.csrf import FIELD
+
+_TYPED = "typed"
+
+
+async def confirm_retention(context: RequestContext, form: Form, queue: Queue, planned: Queue) -> web.Response | None:
+    """Returns a page that warns of the messages which expire when the queue becomes `planned`, and posts the same form
+    again. Returns None if no message would, or the user has confirmed it. Raises StoreUnavailable."""
+    engine, retention_ms = context.console.engine, planned.settings.retention_ms
+    if retention_ms >= queue.settings.retention_ms or form.word(_TYPED) == queue.name:
+        return None
+    count, is_whole = await count_older(engine, queue, retention_ms)
+    if is_whole and not count:
+        return None
+    return context.page(
+        "confirm_retention.html",
+        queue=queue,
+        before=count_period(queue.settings.retention_ms // 1_000),
+        after=count_period(retention_ms // 1_000),
+        count=count,
+        is_whole=is_whole,
+        is_dead_lettering=engine.coherence.expiry.is_dead_lettering(planned),
+        is_mistyped=form.has(_TYPED),
+        action=context.links.path(context.request.rel_url.raw_path.removeprefix(PREFIX)),
+        fields=[(name, value) for name, value in form.items() if name not in (FIELD, _TYPED, "back")],
+        back=read_back_path(context, form),
+    )
