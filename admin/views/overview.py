@@ -4,6 +4,7 @@ import msgspec
 from aiohttp import web
 
 from cqs.cache.interface import Counts
+from cqs.model.topic import INTERNAL_ACCOUNTS
 from cqs.node import statistics
 from cqs.telemetry.metrics.timeseries import Ring
 
@@ -82,8 +83,19 @@ async def show(context: RequestContext) -> web.StreamResponse:
         accounts=list_accounts(context),
         is_whole=not problem and not parts,
         nodes=nodes,
+        uncounted=_count_uncounted(context),
         sampled_ms=context.console.engine.metrics.depths.sampled_ms,
         snippets=_first_steps(context) if not totals.queues else [],
+    )
+
+
+def _count_uncounted(context: RequestContext) -> int:
+    """Returns how many of the queues in the totals could not be counted."""
+    engine = context.console.engine
+    uids = engine.metrics.depths.uncounted
+    accounts = [queue.account for queue in engine.registry if queue.uid in uids] if uids else []
+    return sum(
+        one not in INTERNAL_ACCOUNTS if context.is_server_account else one == context.account for one in accounts
     )
 
 

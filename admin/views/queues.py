@@ -122,7 +122,7 @@ async def suggest(context: RequestContext) -> web.StreamResponse:
 
 
 async def download_csv(context: RequestContext) -> web.StreamResponse:
-    """Exports the whole list, over all its pages, as CSV."""
+    """Exports the whole list, over all its pages, as CSV. Counts that are unknown are left empty."""
     engine = context.console.engine
     head = ("name", "account", "type", "ready", "in_flight", "delayed", "oldest_s", "in_per_s", "out_per_s", "arn")
     lines = []
@@ -131,8 +131,9 @@ async def download_csv(context: RequestContext) -> web.StreamResponse:
         oldest_s = (context.now_ms - counts.oldest_ms) // 1_000 if counts.oldest_ms else ""
         kind = "fifo" if queue.settings.is_fifo else "standard"
         rates = [f"{one:.2f}" for one in compute_rates(get_ring(engine, queue), context.now_ms)]
-        numbers = (counts.ready, counts.in_flight, counts.delayed, oldest_s, *rates)
-        lines.append((queue.name, queue.account, kind, *numbers, queue.arn))
+        is_known = queue.uid not in engine.metrics.depths.uncounted
+        numbers = (counts.ready, counts.in_flight, counts.delayed, oldest_s) if is_known else ("",) * 4
+        lines.append((queue.name, queue.account, kind, *numbers, *rates, queue.arn))
     return await table("queues.csv", head, lines)
 
 

@@ -242,7 +242,9 @@ async def survey(engine: Engine, queues: Sequence[Queue]) -> list[ShardSummary |
         found.append((own[0] if len(own) == 1 else _combine(own, is_lost)) if is_reached else None)
         _record_holds(engine, queue, own if is_counted else None)
         if not is_counted:
+            engine.metrics.depths.uncounted.add(queue.uid)
             continue
+        engine.metrics.depths.uncounted.discard(queue.uid)
         if (
             any(shard in engine.coherence.activity for shard in readable)
             or engine.metrics.queues.get(queue.key) is not None

@@ -2,6 +2,7 @@
 does not answer."""
 
 import asyncio
+import re
 from collections.abc import AsyncIterator
 from typing import NamedTuple
 
@@ -160,26 +161,31 @@ async def test_every_page_answers_while_redis_does_not(nodes: Nodes, is_known: b
     town.cut(PLACE, is_known=is_known)
     await Sampler(nodes.b.bench.engine).sample()
 
+    queries = {
+        "/queues/sure": "?chosen=orders",
+        "/search": f"?id={message_id}",
+        "/t/": f"?id={topic.subscriptions[0].id}",
+        "/q/": "?tenant=acme&kind=depth",
+    }
+    paths = {
+        concrete(route.path.replace("{queue}", name), message_id)
+        for route in ROUTES
+        for name in ("orders", "dead", "jobs", "line.fifo")
+        if isinstance(route, Page)
+    }
     seen = {}
-    for route in (one for one in ROUTES if isinstance(one, Page)):
-        for name in ("orders", "dead", "jobs", "line.fifo"):
-            path = concrete(route.path.replace("{queue}", name), message_id)
-            query = (
-                f"?id={topic.subscriptions[0].id}"
-                if "/t/" in path
-                else "?chosen=orders"
-                if "sure" in path
-                else "?tenant=acme"
-                if "/tenant" in path and "tenants" not in path
-                else ""
-            )
-            if path not in seen:
-                seen[path] = await asyncio.wait_for(nodes.b.get(path + query), 30)
-    for path, page in seen.items():
-        print(
-            path,
-            page.status,
-            page.words.partition("Set a password")[2].partition("Keyboard")[0].partition("Copy as a")[0][:650]
-            or page.text[:400],
-        )
-    assert not [path for path, page in seen.items() if page.status == 500]
+    for path in sorted(paths):
+        query = next((text for start, text in queries.items() if path.startswith(start)), "")
+        seen[path] = await asyncio.wait_for(nodes.b.get(path + query), 30)
+
+    assert not {path: page.status for path, page in seen.items() if page.status not in (200, 404, 503)}
+    assert not [path for path, page in seen.items() if re.search(r"Ready 0|\b0 messages|No messages", page.words)]
+    assert "5 queues could not be counted" in seen["/"].words
+    assert seen["/queues"].words.count("Unknown: the cache does not answer") == 5
+    assert f"orders,{ACCOUNT},standard,,,,," in seen["/queues.csv"].text
+    assert "an unknown number of messages" in seen["/queues/sure"].words
+    assert seen[f"/q/{ACCOUNT}/orders/messages"].status == 503
+
+    town.mend()
+    await Sampler(nodes.b.bench.engine).sample()
+    assert "could not be counted" not in (await nodes.b.get("/")).words

@@ -4,7 +4,7 @@ import json
 
 from cqs.model.queue import Redrive
 from tests.console.desk import Desk
-from tests.console.forms import open_form
+from tests.console.forms import open_form, read_fields
 from tests.console.topic_helpers import EVENTS, make_topic
 from tests.support.engine import ACCOUNT
 
@@ -45,7 +45,8 @@ async def test_a_queue_that_is_its_own_dead_letter_queue_says_so(desk: Desk) -> 
     assert warning not in (await desk.get(path)).words
 
     saved = await desk.post(path, await open_form(desk, path), dead_letter="orders", receive_count_max="3")
-    created = await desk.post("/queues/create", name="mails", dead_letter="mails", receive_count_max="3")
+    new = read_fields(await desk.get("/queues/new"), "/queues/create")
+    created = await desk.post("/queues/create", new, name="mails", dead_letter="mails", receive_count_max="3")
 
     assert warning in saved.words
     assert warning in created.words

@@ -60,6 +60,8 @@ class Depths:
         """By storage id, the sent time of the oldest message that `cqs.node.ages` has found in the store."""
         self.holds: dict[int, dict[Hold, bool]] = {}
         """By uid, the limits of each queue that has any, and whether they held it back at the last attempt to count."""
+        self.uncounted: set[int] = set()
+        """The uids of the queues that could not be counted at the last attempt. Their depths are old or missing."""
         self.sampled_ms = 0
         """When the last pass over the queues ended; 0 = none has ended yet."""
 
@@ -85,6 +87,7 @@ class Depths:
         for uid in [uid for uid in self._by_uid if uid not in uids]:
             self.forget(uid)
         self.holds = {uid: holds for uid, holds in self.holds.items() if uid in uids}
+        self.uncounted = {uid for uid in self.uncounted if uid in uids}
 
     def forget(self, uid: int) -> None:
         self._by_uid.pop(uid, None)
