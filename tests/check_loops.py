@@ -13,6 +13,7 @@ from tests.unit.sources import sources
 CLIENTS = ("cqs/client/", "cqs/cli/commands/", "cqs/consumer/", "cqs/cli/transfer/", "cqs/trigger/", "cqs/testing/")
 EXEMPT = {
     # They wait on behalf of a call or a task, and end with it.
+    "admin/state/relay.py:_wait_for",
     "cqs/api/forwarding/link.py:read",
     "cqs/api/forwarding/relay.py:_find_server",
     "cqs/api/patience.py:receive_patiently",
@@ -45,6 +46,7 @@ EXEMPT = {
     "cqs/util/loops.py:retry_forever",
     "cqs/util/loops.py:supervise",
     # They are the server's start, terms or stop.
+    "admin/state/pending.py:end",
     "cqs/api/http/connections.py:drain",
     "cqs/api/http/fast_path.py:stop",
     "cqs/api/http/router.py:_shut_down",

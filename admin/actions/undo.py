@@ -26,6 +26,10 @@ from ..views.retention import confirm_retention
 
 TEXT_MAX = 300
 _TOO_LATE = "Too late: this was already done or cancelled, or somebody has changed it since."
+_UNKNOWN = (
+    "Nothing was undone, because this node has not heard of the change. If it is not too late, undo it in the console "
+    "of the node that accepted it."
+)
 _NO_ANSWER = (
     "The node that holds this change did not answer, so it may not have been undone. Look at the queue, and at "
     "Changes on the node that accepted the change."
@@ -36,6 +40,8 @@ async def act(context: RequestContext, form: Form) -> ActionResult | web.StreamR
     """Cancels a pending change, or restores a queue's settings. It asks first if that would delete messages. Raises
     BadInput when it is too late, AccessDenied, OutcomeUnknown, and what `queues.put_back` raises."""
     notice = await context.console.relay.find(context.path_number("number"))
+    if notice is None and not context.console.engine.cluster.is_standalone:
+        raise BadInput(_UNKNOWN)
     if notice is None or not notice.is_undoable or not context.viewer.sees(notice.account):
         raise BadInput(_TOO_LATE)
     text = "Cancelled: nothing was done."

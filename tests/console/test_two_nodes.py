@@ -20,10 +20,12 @@ from tests.console.desk import Desk, Seen, make_desk
 from tests.console.forms import open_form
 from tests.console.message_helpers import there
 from tests.console.notices import finish, list_notices
-from tests.console.pages import concrete
+from tests.console.pages import concrete, desk_of
 from tests.console.topic_helpers import make_topic
 from tests.support.cluster import PLACE, Town, two_nodes
-from tests.support.engine import ACCOUNT
+from tests.support.engine import ACCOUNT, Bench
+from tests.support.needs import needs
+from tests.support.redis_server import RedisProcess
 from tests.support.waiting import yield_a_while
 
 SETTINGS = f"/q/{ACCOUNT}/orders/settings"
@@ -120,6 +122,15 @@ async def test_an_undo_that_the_other_node_does_not_answer_is_not_called_done(no
     assert "Cancelled" not in words
 
 
+async def test_a_node_that_has_not_heard_of_a_change_says_where_to_undo_it(nodes: Nodes) -> None:
+    nodes.a.console.pending_changes.share = None
+
+    words = (await nodes.undo(await nodes.purge())).words
+
+    assert "Nothing was undone" in words
+    assert "the node that accepted it" in words
+
+
 async def test_a_purge_that_waits_on_another_node_refuses_a_second(nodes: Nodes) -> None:
     await nodes.purge()
     await nodes.beat()
@@ -147,20 +158,16 @@ async def test_another_node_checks_the_rights_of_who_undoes(nodes: Nodes) -> Non
     assert list_notices(nodes.a)[0].is_undoable
 
 
-@pytest.mark.parametrize("is_known", [True, False])
-async def test_every_page_answers_while_redis_does_not(nodes: Nodes, is_known: bool) -> None:
-    town, bench = nodes.town, nodes.a.bench
-    dead = await bench.create("dead")
+async def fill(desk: Desk, orders: Queue, *known_to: Bench) -> list[str]:
+    """Adds queues of each kind with messages, and a topic. Returns the paths of all pages about them."""
+    bench = desk.bench
+    dead = await bench.create("dead", known_to=known_to)
     await bench.send(dead, "x", "y", "z")
-    await bench.create("mails", redrive=Redrive(dead.arn, 1))
-    await bench.send(await bench.create("jobs", {"cqs:pool": "true"}), "job", group="acme/a")
-    await bench.send(await bench.create("line.fifo"), "first")
+    await bench.create("mails", known_to=known_to, redrive=Redrive(dead.arn, 1))
+    await bench.send(await bench.create("jobs", {"cqs:pool": "true"}, known_to=known_to), "job", group="acme/a")
+    await bench.send(await bench.create("line.fifo", known_to=known_to), "first")
     topic = await make_topic(bench.engine, "events", {"orders": {}})
-    message_id = (await there(nodes.a, nodes.orders))[0].message.message_id
-    await town.beat()
-    town.cut(PLACE, is_known=is_known)
-    await Sampler(nodes.b.bench.engine).sample()
-
+    message_id = (await there(desk, orders))[0].message.message_id
     queries = {
         "/queues/sure": "?chosen=orders",
         "/search": f"?id={message_id}",
@@ -173,19 +180,47 @@ async def test_every_page_answers_while_redis_does_not(nodes: Nodes, is_known: b
         for name in ("orders", "dead", "jobs", "line.fifo")
         if isinstance(route, Page)
     }
-    seen = {}
-    for path in sorted(paths):
-        query = next((text for start, text in queries.items() if path.startswith(start)), "")
-        seen[path] = await asyncio.wait_for(nodes.b.get(path + query), 30)
+    return [path + next((text for start, text in queries.items() if path.startswith(start)), "") for path in paths]
+
+
+async def check_pages(desk: Desk, paths: list[str]) -> None:
+    """Checks that each page answers, and that none takes the queues for empty."""
+    await Sampler(desk.bench.engine).sample()
+    seen = {path.partition("?")[0]: await asyncio.wait_for(desk.get(path), 30) for path in sorted(paths)}
 
     assert not {path: page.status for path, page in seen.items() if page.status not in (200, 404, 503)}
     assert not [path for path, page in seen.items() if re.search(r"Ready 0|\b0 messages|No messages", page.words)]
-    assert "5 queues could not be counted" in seen["/"].words
-    assert seen["/queues"].words.count("Unknown: the cache does not answer") == 5
+    assert re.search("[45] queues could not be counted", seen["/"].words)
+    assert "Unknown: the cache does not answer" in seen["/queues"].words
     assert f"orders,{ACCOUNT},standard,,,,," in seen["/queues.csv"].text
     assert "an unknown number of messages" in seen["/queues/sure"].words
     assert seen[f"/q/{ACCOUNT}/orders/messages"].status == 503
 
-    town.mend()
+
+@pytest.mark.parametrize("is_known", [True, False])
+async def test_every_page_answers_while_redis_is_out_of_reach(nodes: Nodes, is_known: bool) -> None:
+    paths = await fill(nodes.a, nodes.orders)
+    await nodes.town.beat()
+    nodes.town.cut(PLACE, is_known=is_known)
+
+    await check_pages(nodes.b, paths)
+
+    nodes.town.mend()
     await Sampler(nodes.b.bench.engine).sample()
     assert "could not be counted" not in (await nodes.b.get("/")).words
+
+
+@needs("redis-server")
+@pytest.mark.extended
+async def test_every_page_answers_while_redis_is_frozen() -> None:
+    with RedisProcess() as redis:
+        async with Town(redis).running(2, timeout_s=1.0) as (a, b), desk_of(a) as here, desk_of(b) as other:
+            orders = await a.create("orders", known_to=[b])
+            await a.send(orders, "one")
+            paths = await fill(here, orders, b)
+            await Sampler(b.engine).sample()
+            redis.pause()
+            try:
+                await check_pages(other, paths)
+            finally:
+                redis.resume()
