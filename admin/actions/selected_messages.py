@@ -5,7 +5,7 @@ from collections.abc import Sequence
 
 from cqs.model import limits
 from cqs.model.queue import Queue
-from cqs.service.by_id import IDS_MAX, PERMISSION_OF, Change, change
+from cqs.service.by_id import IDS_MAX, PERMISSION_OF, Change, Miss, change
 from cqs.telemetry.changes import notes
 
 from ..context import ActionResult, RequestContext
@@ -36,7 +36,7 @@ async def act(context: RequestContext, form: Form) -> ActionResult:
     is_gone = len(wanted) == 1 and what is not Change.HIDE
     path = context.links.queue(queue, "messages") if is_gone else _back(context, form, queue)
     if what is Change.DELETE and pending_changes.is_on:
-        gone: list[str] = []
+        gone: list[Miss] = []
 
         async def work() -> list[notes.Change]:
             (await context.reauthorize()).queue_named(queue.key, PERMISSION_OF[what])
