@@ -26,6 +26,7 @@ from .state.live_audit import NOT_ANSWERED, LiveAudit, fetch_live_audit
 from .state.pending import PendingChanges
 from .state.probes import HealthProbe, Probe, RemoteNodesProbe
 from .state.recent_events import RecentEvents
+from .state.relay import Relay
 from .state.result_cache import ResultCache
 
 Servers = Callable[[], Awaitable[Mapping[str, ServerReport]]]
@@ -84,6 +85,7 @@ class Console:
     change_log: ChangeLog
     recent_events: RecentEvents
     pending_changes: PendingChanges
+    relay: Relay
     health: HealthProbe
     remote_nodes: RemoteNodesProbe
     live_audit: Probe[LiveAudit]
@@ -124,6 +126,7 @@ def make_console(
     """Assembles a console for the engine. `secret` is the cluster's, so that every node can read every cookie.
     `recent_events` must be one of the engine's event listeners; otherwise it receives no events."""
     resources = resources or Resources()
+    pending_changes = pending_changes or PendingChanges(engine.clock, first=engine.rng.randrange(NUMBERS_MAX))
     return Console(
         engine=engine,
         accounts=accounts,
@@ -132,7 +135,8 @@ def make_console(
         throttle=Throttle(engine.clock),
         change_log=change_log or engine.change_log,
         recent_events=recent_events or RecentEvents(engine.clock),
-        pending_changes=pending_changes or PendingChanges(engine.clock, first=engine.rng.randrange(NUMBERS_MAX)),
+        pending_changes=pending_changes,
+        relay=Relay(engine.cluster, pending_changes),
         health=HealthProbe(engine),
         remote_nodes=RemoteNodesProbe(engine),
         live_audit=Probe(partial(fetch_live_audit, about.audit_url, about.metrics_token), engine.clock, NOT_ANSWERED),

@@ -1,5 +1,6 @@
 """Changes a queue's settings and tags: only what the user edited is written and logged."""
 
+from aiohttp import web
 from msgspec.structs import replace
 
 from cqs.model.options.kinds import SWITCH
@@ -15,10 +16,11 @@ from ..forms.parse import BadInput, Form
 from ..forms.problems import Problems
 from ..forms.queue import PLAIN, check_settings, only_changes, read_settings, read_tags, write_editable, write_tags
 from ..queries.alarms import find_early_expiries
+from ..views.retention import confirm_retention
 from .undo import offer
 
 
-async def act(context: RequestContext, form: Form) -> ActionResult:
+async def act(context: RequestContext, form: Form) -> ActionResult | web.StreamResponse:
     """Saves the edited settings and tags, and offers to undo that. Raises BadInput, and what `queues.change_settings`
     and `tags.tag` raise."""
     queue = context.queue("SetQueueAttributes")
@@ -40,6 +42,8 @@ async def act(context: RequestContext, form: Form) -> ActionResult:
             await authorize_archive(engine, queue.key, new, context.authorize)
             if gone or new:  # A tag that this queue can't have must be refused before the settings are saved.
                 await queue_update.derive(engine, queue, replace(queue, settings=settings, tags=wanted))
+    if page := await confirm_retention(context, form, queue, replace(queue, settings=settings, tags=wanted)):
+        return page
     changed = await queues.change_settings(engine, queue, changes, queue.version) if changes else queue
     if gone:
         context.queue("UntagQueue")

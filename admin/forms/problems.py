@@ -17,6 +17,7 @@ from contextlib import contextmanager
 from typing import Self
 
 from cqs import errors
+from cqs.model.options.tag_names import PREFIX
 
 from .parse import BadInput
 
@@ -99,6 +100,7 @@ def explain(error: errors.CqsError, *, is_named: bool = False) -> str:
     text = _BAD_CHARACTER if isinstance(error, errors.InvalidMessageContents) else str(error).strip()
     found = _API_WORDING.match(text)
     text = text[found.end() :] if found else text
-    text = text[:1].upper() + text[1:] + ("" if text.endswith(".") else ".")
+    text = text if text.startswith(PREFIX) else text[:1].upper() + text[1:]  # A tag keeps its spelling.
+    text += "" if text.endswith(".") else "."
     parameter = found and found["parameter"]
     return f"{parameter}: {text}" if parameter and (is_named or parameter.startswith("cqs")) else text

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from tests.console.desk import Desk
-from tests.support.engine import ACCOUNT
+from tests.console.notices import list_notices
 
 pytestmark = pytest.mark.slow
 
@@ -25,10 +25,10 @@ async def pair(desk: Desk) -> AsyncIterator[tuple[Desk, Desk]]:
 
 async def test_an_undo_that_comes_to_the_wrong_node_calls_off_nothing_else(pair: tuple[Desk, Desk]) -> None:
     here, there = pair
-    (meant,) = here.console.pending_changes.in_account(ACCOUNT)
+    (meant,) = list_notices(here)
 
     words = (await there.post(f"/undo/{meant.number}")).words
 
     assert "Cancelled" not in words
-    assert [one.text for one in there.console.pending_changes.in_account(ACCOUNT)] == ["mails will be purged"]
-    assert here.console.pending_changes.in_account(ACCOUNT) == [meant]
+    assert [one.text for one in list_notices(there)] == ["mails will be purged"]
+    assert list_notices(here) == [meant]
