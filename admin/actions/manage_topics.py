@@ -26,6 +26,7 @@ from ..queries.topics import build_caller, build_recovery, count_undelivered, fi
 from ..render.formats import counted
 from ..views.redrive import describe_pauses
 from ..views.topics import write_fields
+from .warnings import warn
 from .undo import schedule
 
 REDRIVE_PAGES_MAX = 110
@@ -101,8 +102,8 @@ async def subscribe(context: RequestContext, form: Form) -> ActionResult:
     text = f"The {_name_kind(stored)} was subscribed."
     if stored.is_pending:
         text = "The webhook is pending until its receiver confirms."
-    text += "".join(f" {warning}" for warning in _list_warnings(context, topic, stored))
-    return ActionResult(text, context.links.topic(topic), target=topic.arn)
+    result = ActionResult(text, context.links.topic(topic), target=topic.arn)
+    return warn(result, list(_list_warnings(context, topic, stored)))
 
 
 async def ask_again(context: RequestContext, form: Form) -> ActionResult:
@@ -220,12 +221,12 @@ def _read_subscriber(context: RequestContext, topic: Topic, text: str) -> tuple[
 
 
 def _list_warnings(context: RequestContext, topic: Topic, subscription: Subscription) -> Iterator[str]:
-    """Yields a sentence for each of the subscription's queues that would get nothing."""
+    """Yields a warning for each of the subscription's queues that would get nothing."""
     for arn in subscription.queue_arns:
         if (target := find_target(context, topic, arn)).problem:
             kind = "queue" if arn == subscription.endpoint else "dead-letter queue"
             cure = "it is created" if target.queue is None else "its policy allows the topic to send"
-            yield f"But the {kind} {target.label} {target.problem}, so it gets no messages until {cure}."
+            yield f"the {kind} {target.label} {target.problem}, so it gets no messages until {cure}"
 
 
 def _name_kind(subscription: Subscription) -> str:

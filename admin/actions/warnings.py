@@ -1,4 +1,4 @@
-"""Adds the warnings of `cqs.auth.no_effect` to the result of an action."""
+"""Adds warnings, such as those of `cqs.auth.no_effect`, to the result of an action."""
 
 from collections.abc import Sequence
 
