@@ -2,8 +2,9 @@
 """The image's entry point, which is the `cqs` command with a default for containers, and its health check.
 
 `docker run -p` forwards to the container's own address, never to its loopback. So a server without a `host` setting
-listens on all addresses, but only where that leaves it to `-p` who gets in: not in the host's network, and not in a
-Kubernetes pod, which the whole cluster reaches. A `host` that is set needs `open_to_network` as it does everywhere.
+listens on all IPv4 addresses, but only where that leaves it to `-p` who gets in: not in the host's network, and not in
+a Kubernetes pod, which the whole cluster reaches. Of IPv6 it takes only loopback, for clients of `localhost`, since a
+container's IPv6 address may be public. A `host` that is set needs `open_to_network` as it does everywhere.
 
 The image can take the place of ElasticMQ's: it reads the file that is mounted or named for that server, and keeps its
 data on a volume at that server's /data. `docker exec` passes by the entry point, so the image's `cqs` is a link to this
@@ -113,7 +114,7 @@ def prepare_server(arguments: list[str], environ: Mapping[str, str]) -> dict[str
     if loaded.origins["host"] != "default" or is_forbidden or not is_isolated(environ):
         return {}
     is_open = loaded.config.security.auth == "open"
-    return {"CQS_HOST": "0.0.0.0,::"} | ({"CQS_OPEN_TO_NETWORK": "true"} if is_open else {})
+    return {"CQS_HOST": "0.0.0.0,::1"} | ({"CQS_OPEN_TO_NETWORK": "true"} if is_open else {})
 
 
 def check_health() -> None:

@@ -16,7 +16,7 @@ import pytest
 
 from cqs.api.errors import HostRefused
 from cqs.config import load
-from cqs.server.runtime.sockets import is_local
+from cqs.server.runtime.sockets import is_local, resolve_addresses
 from cqs.server.runtime.wiring import build_origins
 from deploy.cluster.ports import free_ports
 from deploy.compose import entrypoint
@@ -26,7 +26,7 @@ from tests.support import wheel
 from tests.support.patching import replace_in
 from tests.support.waiting import wait_until
 
-OPEN = {"CQS_HOST": "0.0.0.0,::", "CQS_OPEN_TO_NETWORK": "true"}
+OPEN = {"CQS_HOST": "0.0.0.0,::1", "CQS_OPEN_TO_NETWORK": "true"}
 ANONYMOUS, NAMED = f"/var/lib/docker/volumes/{'5e' * 32}/_data", "/var/lib/docker/volumes/shop_queues/_data"
 
 
@@ -69,7 +69,7 @@ def mount(interfaces, tmp_path, monkeypatch, capsys):
         ([], {}, OPEN),
         (["--in-memory", "--port", "9400"], {}, OPEN),
         (["--postgres", "host=db password='a b'"], {}, OPEN),
-        ([], {"CQS_AUTH": "signed"}, {"CQS_HOST": "0.0.0.0,::"}),
+        ([], {"CQS_AUTH": "signed"}, {"CQS_HOST": "0.0.0.0,::1"}),
         ([], {"CQS_HOST": "0.0.0.0"}, {}),
         (["--host", "127.0.0.1"], {}, {}),
         (["--no-open-to-network"], {}, {}),
@@ -81,6 +81,12 @@ def mount(interfaces, tmp_path, monkeypatch, capsys):
 def test_only_a_server_without_a_host_listens_on_the_containers_network(interfaces, arguments, environ, added):
     assert entrypoint.prepare_server(arguments, environ) == added
     assert not added or not is_local(load({}, environ | added).config.listening)
+
+
+def test_the_image_answers_localhost_on_ipv6_but_no_address_that_may_be_public(interfaces):
+    listening = load({}, entrypoint.prepare_server([], {})).config.listening
+
+    assert [address for _, address in resolve_addresses(listening, is_checked=False)] == ["0.0.0.0", "::1"]
 
 
 @pytest.mark.parametrize(("host", "is_served"), [("evil.example.com:9324", False), ("sqs:9324", True)])
