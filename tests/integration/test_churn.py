@@ -28,6 +28,8 @@ BOUNDED = {
     *("QueueTable._plain", "QueueTable._spare_plain"),
 }
 """These have limits of their own, which the test does not reach."""
+FIXED = {"IntervalHistogram._recent", "IntervalHistogram._seen"}
+"""These have one item for each bucket. They seem to come and go, since they can be reached only during a sample."""
 EXPIRING = {
     *("Claims._confirmed", "Claims._oldest", "MemoryStore._dropped", "MemoryCache._tombstones", "Journal._arrivals"),
     "WorkloadRecorder._versions",
@@ -151,7 +153,7 @@ async def find_growth(engine, before, allowed, skip_s) -> dict[str, int]:
         engine.clock.skip(skip_s)
         await asyncio.sleep(0.1)
         added = count_items(engine) - before
-        grown = {place: count for place, count in added.items() if count >= MANY and place not in allowed}
+        grown = {place: count for place, count in added.items() if count >= MANY and place not in allowed | FIXED}
         if not grown:
             break
     return grown
