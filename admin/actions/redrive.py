@@ -17,6 +17,7 @@ from cqs.service.moves.table import RUNNING_ALREADY
 from ..context import ActionResult, RequestContext
 from ..forms.letter_filter import read_letter_filter
 from ..forms.parse import BadInput, Form
+from ..forms.problems import Problems
 from ..responses import redirect
 from ..views.dead_letters import SHOWN_MAX
 from ..views.redrive import NEEDED, describe_pauses, find_target, list_targets
@@ -30,9 +31,12 @@ async def act(context: RequestContext, form: Form) -> ActionResult | web.StreamR
     AccessDenied, and what `move_tasks.start` raises."""
     which = form.chosen("preview" if form.has("preview") else "which", "Which", tuple(NEEDED), "chosen")
     queue, *_ = [context.queue(one) for one in NEEDED[which]]
-    rate = form.number("rate", "Messages per second", 0, limits.MOVE_RATE_MAX, 0)
     name, asked = form.word("target"), read_letter_filter(form.text, context.now_ms)
-    target = find_target(context, queue, name)
+    with Problems() as problems:
+        with problems.check("target"):
+            target = find_target(context, queue, name)
+        with problems.check("rate"):
+            rate = form.number("rate", "Messages per second", 0, limits.MOVE_RATE_MAX, 0)
     if form.has("preview"):
         return redirect(context.links.queue(queue, "redrive", target=name, rate=rate or "", **asked.write()))
     notes = describe_pauses(
@@ -68,7 +72,8 @@ async def act(context: RequestContext, form: Form) -> ActionResult | web.StreamR
         raise BadInput(
             f"A redrive of {queue.name} is already running, so no other was started. Wait for it to end, or stop it."
         ) from error
-    return ActionResult(" ".join(["The move has started.", *notes]), context.links.to("/moves/task", handle=handle))
+    path = context.links.to("/moves/task", asked.write(), handle=handle)
+    return ActionResult(" ".join(["The move has started.", *notes]), path)
 
 
 def _read_chosen(form: Form) -> Filter:

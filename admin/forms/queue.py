@@ -229,7 +229,7 @@ def read_duration(text: str, label: str, low_s: int, high_s: int, field: str = "
     time_ms: int | None = duration(low_s, high_s).read(convert_number(text.strip(), SECONDS))
     if time_ms is None:
         span = f"{_shown(low_s)} to {_shown(high_s)}"
-        raise BadInput(f"{label}: {span} is needed, such as 90, 90 s, 15 m, 12 h or 4 d.", field)
+        raise BadInput(f"{label}: {span} is needed. Enter a whole number and its unit: s, m, h or d.", field)
     return time_ms
 
 

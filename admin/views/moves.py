@@ -8,6 +8,7 @@ from cqs.model.limits import MOVE_TASKS_LISTED_MAX
 from cqs.service.moves.table import source_of
 
 from ..context import RequestContext
+from ..forms.letter_filter import read_letter_filter
 from ..queries.moves import describe_task, find_task, refresh_tasks
 from ..snippets import named, snippets
 
@@ -25,12 +26,14 @@ async def show_all(context: RequestContext) -> web.StreamResponse:
 
 
 async def show_task(context: RequestContext) -> web.StreamResponse:
-    """Shows a move task's own page. Raises ResourceNotFound."""
+    """Shows a move task's own page, which leads back to the dead letters that the URL's filter selects. Raises
+    BadInput, ResourceNotFound."""
     task = await find_task(context, context.query("handle"))
     cancel = ("CancelMessageMoveTask", {"TaskHandle": task.handle})
     return context.page(
         "move.html",
         move=describe_task(context, task),
         source=source_of(task, context.console.engine.registry),
+        asked=read_letter_filter(context.query, context.now_ms).write(),
         snippets=snippets(context, cancel, cqs=f"redrive --cancel {shlex.quote(named(context, task.source_arn))}"),
     )

@@ -1,5 +1,7 @@
 """Confirmation before a shorter retention period removes messages: how many, and a text to type."""
 
+from dataclasses import replace
+
 from aiohttp import web
 
 from cqs.model.queue import Queue
@@ -7,8 +9,9 @@ from cqs.service.counts import count_older
 from cqs.util.plural import count_period
 
 from ..context import RequestContext
-from ..forms.parse import Form
+from ..forms.parse import BadInput, Form
 from ..render.links import PREFIX
+from ..render.refusal import Refusal
 from ..responses import read_back_path
 from ..security.csrf import FIELD
 
@@ -24,7 +27,14 @@ async def confirm_retention(context: RequestContext, form: Form, queue: Queue, p
     count, is_whole = await count_older(engine, queue, retention_ms)
     if is_whole and not count:
         return None
-    return context.page(
+    back, problems = read_back_path(context, form), {}
+    if form.has(_TYPED):
+        try:
+            form.check_typed(queue.name)
+        except BadInput as error:
+            problems = dict(error.problems)
+    refusal = Refusal(problems, {_TYPED: form.text(_TYPED)}, back)
+    return replace(context, refusal=refusal).page(
         "confirm_retention.html",
         queue=queue,
         before=count_period(queue.settings.retention_ms // 1_000),
@@ -32,8 +42,8 @@ async def confirm_retention(context: RequestContext, form: Form, queue: Queue, p
         count=count,
         is_whole=is_whole,
         is_dead_lettering=engine.coherence.expiry.is_dead_lettering(planned),
-        is_mistyped=form.has(_TYPED),
+        error=problems.get(_TYPED),
         action=context.links.path(context.request.rel_url.raw_path.removeprefix(PREFIX)),
         fields=[(name, value) for name, value in form.items() if name not in (FIELD, _TYPED, "back")],
-        back=read_back_path(context, form),
+        back=back,
     )

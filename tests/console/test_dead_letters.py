@@ -91,6 +91,21 @@ async def test_all_that_match_go_to_a_chosen_queue(desk: Desk, dead: Queue) -> N
     assert await bodies(desk, "dead") == ["not json", '{"to": "ada", "error": "bounced"}']
 
 
+async def test_a_redrive_leads_back_to_the_filtered_list(desk: Desk, dead: Queue) -> None:
+    page = await post_redrive(desk, "matching", text="ORDER")
+
+    assert '/dead/dead-letters?text=ORDER">Back to the dead letters' in page.text
+
+
+async def test_a_wrong_target_and_a_wrong_rate_are_shown_together(desk: Desk, dead: Queue) -> None:
+    back = f"/ADMIN/q/{dead.account}/dead/dead-letters"
+
+    page = await post_redrive(desk, "all", target="nowhere", rate="fast", back=back)
+
+    assert 'id="e-target"' in page.text
+    assert 'id="e-rate"' in page.text
+
+
 async def test_everything_goes_back_by_a_move_task_with_its_own_page(desk: Desk, dead: Queue) -> None:
     page = await post_redrive(desk, "all", rate="10")
 

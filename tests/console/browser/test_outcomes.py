@@ -76,6 +76,10 @@ def test_a_shorter_retention_is_confirmed_and_undo_says_what_is_gone(aging: str,
     page.get_by_role("button", name="Save", exact=True).click()
 
     expect(page.locator("main")).to_contain_text("deleted permanently, including those in flight: 1 message now.")
+    page.get_by_label("to continue").fill("agde")
+    page.locator("#typed").evaluate("field => field.form.submit()")  # Only a script disables the button.
+    expect(page.locator("#e-typed")).to_contain_text("type 'aged' to continue")
+    expect(page.locator("#typed")).to_have_value("agde")
     confirm(page, "aged", "Shorten the retention")
     expect(flash(page)).to_have_text("Saved.")
     assert sqs.list_queue_tags(QueueUrl=url)["Tags"] == {"team": "a", "stage": "b"}
