@@ -26,8 +26,8 @@ from ..queries.topics import build_caller, build_recovery, count_undelivered, fi
 from ..render.formats import counted
 from ..views.redrive import describe_pauses
 from ..views.topics import write_fields
-from .warnings import warn
 from .undo import schedule
+from .warnings import warn
 
 REDRIVE_PAGES_MAX = 110
 """The most pages of undelivered messages that one request sends again."""

@@ -14,8 +14,10 @@ from cqs.model.identity import ACCOUNT_ID, USER_NAME, Mode, Role, User
 from cqs.model.queue import Queue
 from cqs.service.access_check import explain_access, read_engine
 from cqs.shapes.identities import CheckAccessRequest
+from cqs.util.net import parse_address
 
 from ..context import RequestContext
+from ..forms.problems import Problems
 from ..security.roles import MANAGE
 
 
@@ -30,11 +32,14 @@ async def judge_call(
     context: RequestContext, queue: Queue, who: str, action: str, source_ip: str, *, is_secure: bool
 ) -> Verdict:
     """Returns whether `who` may perform the action on the queue. `who` is an account, account/user, or a user of the
-    queue's account. Raises StoreUnavailable."""
+    queue's account. Raises BadInput, StoreUnavailable."""
     console, viewer = context.console, context.viewer
     account, _, name = who.partition("/") if "/" in who or ACCOUNT_ID.fullmatch(who) else (queue.account, "", who)
-    if not who or not ACCOUNT_ID.fullmatch(account) or (name and not USER_NAME.fullmatch(name)):
-        return Verdict("danger", "Enter a user, an account of twelve digits, or both, such as 111122223333/alice.")
+    with Problems() as problems:
+        if not who or not ACCOUNT_ID.fullmatch(account) or (name and not USER_NAME.fullmatch(name)):
+            problems.add("caller", "Enter a user, an account of twelve digits, or both, such as 111122223333/alice.")
+        if source_ip and parse_address(source_ip) is None:
+            problems.add("ip", f"{source_ip[:100]!r} is not an IP address.")
     is_known = bool(name) and viewer.sees(account) and (viewer.may(MANAGE) or name == viewer.user)
     user = await _find_user(context, account, name) if is_known else _make_stand_in(account, name)
     if user is None:

@@ -1,6 +1,7 @@
 """The access policy page: the policy as text and as statements, a builder, and a tester."""
 
 import json
+from dataclasses import replace
 
 import msgspec
 from aiohttp import web
@@ -13,8 +14,9 @@ from cqs.service.permissions import GRANTABLE
 
 from ..context import RequestContext
 from ..forms.edits import keep_shown, write_shown
-from ..forms.parse import Form
+from ..forms.parse import BadInput, Form
 from ..queries.access import Verdict, judge_call
+from ..render.refusal import Refusal
 from ..snippets import ELLIPSIS, labelled_snippets, queue_url
 
 USED_MOST = ("SendMessage", "ReceiveMessage", "DeleteMessage", "ChangeMessageVisibility", "GetQueueAttributes", "*")
@@ -56,7 +58,8 @@ async def check(context: RequestContext, form: Form) -> web.StreamResponse:
 async def check_access(context: RequestContext) -> web.StreamResponse:
     """Shows whether the caller in the URL may perform the action."""
     queue = context.queue("GetQueueAttributes")
-    return context.page("policy_verdict.html", verdict=await _judge(context, queue))
+    context, verdict = await _judge(context, queue)
+    return context.page("policy_answer.html", verdict=verdict, asked=_asked(context), actions=sorted(_PERMISSIONS))
 
 
 async def _page(
@@ -65,6 +68,7 @@ async def _page(
     url = queue_url(context, queue)
     policy = queue.settings.policy
     text = write_policy(policy)
+    context, verdict = await _judge(context, queue) if context.query("caller") else (context, None)
     return context.page(
         "policy.html",
         status=status,
@@ -78,7 +82,7 @@ async def _page(
         grantable=[*USED_MOST, *sorted(GRANTABLE - set(USED_MOST))],
         actions=sorted(_PERMISSIONS),
         asked=_asked(context),
-        verdict=await _judge(context, queue) if context.query("caller") else None,
+        verdict=verdict,
         snippets=labelled_snippets(
             context,
             ("Save", "SetQueueAttributes", {"QueueUrl": url, "Attributes": {"Policy": policy}}),
@@ -92,10 +96,16 @@ def _asked(context: RequestContext) -> dict[str, str]:
     return {name: context.query(name).strip() for name in ("caller", "action", "ip", "tls")}
 
 
-async def _judge(context: RequestContext, queue: Queue) -> Verdict:
+async def _judge(context: RequestContext, queue: Queue) -> tuple[RequestContext, Verdict | None]:
+    """Returns the context and the answer to the URL's question. A wrong question has no answer, and its context marks
+    the wrong fields."""
     asked = _asked(context)
     action = asked["action"] or "SendMessage"
-    return await judge_call(context, queue, asked["caller"], action, asked["ip"], is_secure=asked["tls"] == "1")
+    try:
+        verdict = await judge_call(context, queue, asked["caller"], action, asked["ip"], is_secure=asked["tls"] == "1")
+    except BadInput as error:
+        return replace(context, refusal=Refusal(error.problems)), None
+    return context, verdict
 
 
 def _statements(policy: str) -> list[Statement]:

@@ -1,6 +1,8 @@
 """The test of a policy answers as the server does, and tells a viewer nothing about users that they may not see."""
 
+import html
 import json
+import re
 
 import pytest
 
@@ -45,7 +47,9 @@ async def desk(request):
 
 
 async def ask(desk, caller, action="SendMessage", ip="192.0.2.7", page=PAGE):
-    return (await desk.get(f"{page}/try?caller={caller}&action={action}&ip={ip}", HX_Request="true")).words
+    """Returns the verdict or the errors, without the words of the question's fields."""
+    answer = await desk.get(f"{page}/try?caller={caller}&action={action}&ip={ip}", HX_Request="true")
+    return html.unescape(" ".join(re.findall(r'class="(?:note|field-error)[^>]*>([^<]*)', answer.text))) or answer.words
 
 
 async def test_the_answer_follows_the_user_and_both_policies(desk):

@@ -52,6 +52,9 @@ def test_enter_hides_beside_hide_and_does_nothing_on_a_checkbox(eye, sqs):
     page.locator("input[name=chosen]").press("Enter")
     eye.open(own("entered", f"/messages/{sent}"))
     expect(page.get_by_label("Body", exact=True)).to_have_text('{ "price": 19.90, "price": 1 }')
+    page.get_by_label("Hide for").fill("4 d")
+    page.get_by_label("Hide for").press("Enter")
+    expect(page.locator("#e-for")).to_contain_text("0 s to 12 h is needed. Enter a whole number and its unit")
     page.get_by_label("Hide for").fill("1 h")
     page.get_by_label("Hide for").press("Enter")
 

@@ -60,6 +60,12 @@ def test_an_administrator_is_told_what_a_change_really_does(fresh, look):
     expect(flash).to_contain_text("was deleted permanently.")
 
     eye.open(f"/q/{ACCOUNT}/orders/policy")
+    page.get_by_label("Who").fill("a b")
+    page.get_by_label("From address").fill("here")
+    page.get_by_role("button", name="Ask").click()
+    expect(page.locator(".field-error")).to_contain_text(["Enter a user", "is not an IP address"])
+    expect(page.get_by_label("Who")).to_be_focused()
+    page.get_by_label("From address").fill("")
     for who, action, answer in (
         ("shop", "SendMessage", "Yes."),
         ("shop", "DeleteQueue", "no identity-based policy allows"),
