@@ -54,9 +54,9 @@ async def test_a_text_is_shown_as_text(reader: Desk) -> None:
 
 async def test_a_page_is_shown_in_a_frame_that_is_locked_up(reader: Desk) -> None:
     page = await reader.get("/reports/audit.html")
-    raw = await reader.get("/report-files/audit.html")
+    raw = await reader.get("/reports/raw/audit.html")
 
-    assert '<iframe class="report" sandbox src="/ADMIN/report-files/audit.html"' in page.text
+    assert '<iframe class="report" sandbox src="/ADMIN/reports/raw/audit.html"' in page.text
     policy = raw.headers["Content-Security-Policy"]
     assert policy.endswith("; sandbox")
     assert "default-src 'none'" in policy
@@ -64,19 +64,8 @@ async def test_a_page_is_shown_in_a_frame_that_is_locked_up(reader: Desk) -> Non
     assert raw.headers["X-Content-Type-Options"] == "nosniff"
 
 
-async def test_a_report_opens_in_a_folder_of_any_name(reader: Desk, tmp_path: Path) -> None:
-    for folder in ("raw", "report-files"):
-        (tmp_path / "reports" / folder).mkdir()
-        (tmp_path / "reports" / folder / "audit.html").write_text(f"<h1>In {folder}</h1>")
-
-        page = await reader.get(f"/reports/{folder}/audit.html")
-
-        assert f'src="/ADMIN/report-files/{folder}/audit.html"' in page.text
-        assert f"In {folder}" in (await reader.get(f"/report-files/{folder}/audit.html")).text
-
-
 async def test_a_report_is_taken_away(reader: Desk) -> None:
-    file = await reader.get("/report-files/audit.html?download=1")
+    file = await reader.get("/reports/raw/audit.html?download=1")
 
     assert file.headers["Content-Disposition"].startswith('attachment; filename="audit.html"')
     assert file.headers["Content-Type"] == "application/octet-stream"
@@ -103,7 +92,7 @@ async def test_a_report_is_taken_away(reader: Desk) -> None:
     ],
 )
 async def test_nothing_else_of_the_disk_is_given_out(reader: Desk, name: str) -> None:
-    for path in ("/reports/", "/report-files/"):
+    for path in ("/reports/", "/reports/raw/"):
         page = await reader.get(path + name)
         assert page.status == 404
         assert "secret" not in page.text.replace("secret.txt", "")
@@ -141,7 +130,7 @@ async def test_reports_are_no_business_of_another_account(reader: Desk) -> None:
     await reader.add_user("stranger", Role.ADMINISTRATOR, "111122223333")
     await reader.log_in("stranger")
 
-    for path in ("/reports", "/reports/audit.html", "/report-files/audit.html"):
+    for path in ("/reports", "/reports/audit.html", "/reports/raw/audit.html"):
         assert (await reader.get(path)).status == 403
     assert "Audit reports" not in (await reader.get("/")).words
 
@@ -151,7 +140,7 @@ async def test_report_of_an_audit_is_opened_from_its_folder(reader: Desk, tmp_pa
     write_report(found(), str(tmp_path / "reports" / "nightly"), title="nightly", command="c")
 
     listed = await reader.get("/reports")
-    shown = await reader.get("/report-files/nightly/report.html")
+    shown = await reader.get("/reports/raw/nightly/report.html")
 
     assert "nightly/report.html" in listed.words
     assert "nightly/report.json" in listed.words
@@ -253,7 +242,7 @@ async def test_a_file_that_is_too_large_is_not_read_for_the_list(empty: Desk, tm
 
 async def test_all_missing_messages_are_downloaded_however_many(empty: Desk, tmp_path: Path, monkeypatch) -> None:
     write_report(found(), str(tmp_path / "nightly"), title="t", command="c")
-    address = "/report-files/nightly/missing.csv?download=1"
+    address = "/reports/raw/nightly/missing.csv?download=1"
     assert address not in (await empty.get("/reports/nightly/report.html")).text
     content = "".join(f"id-{number},lost\n" for number in range(50_000))
     (tmp_path / "nightly" / "missing.csv").write_text(content)
@@ -262,4 +251,4 @@ async def test_all_missing_messages_are_downloaded_however_many(empty: Desk, tmp
     assert address in (await empty.get("/reports/nightly/report.html")).text
     assert (await empty.get(address)).text == content
     assert "id-7,lost" in (await empty.get("/reports/nightly/missing.csv")).words
-    assert (await empty.get("/report-files/..%2fsecret.txt?download=1")).status == 404
+    assert (await empty.get("/reports/raw/..%2fsecret.txt?download=1")).status == 404
