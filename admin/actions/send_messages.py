@@ -18,7 +18,7 @@ from ..forms.parse import BadInput, Form
 from ..forms.problems import Problems
 from ..render.formats import counted
 
-_WINDOW = f"in the last {limits.DEDUP_WINDOW_MS // 60_000} minutes"
+_WINDOW = f"in the last {counted(limits.DEDUP_WINDOW_MS // 60_000, 'minute')}"
 
 
 async def act(context: RequestContext, form: Form) -> ActionResult:

@@ -34,7 +34,7 @@ async def test_subscribing_says_which_queues_do_not_exist(desk: Desk) -> None:
     present = (await desk.post(EVENTS, queue="orders")).words
 
     assert "But the queue odrers does not exist, so it gets no messages until it is created." in missing
-    assert "But the dead-letter queue daed does not exist" in missing
+    assert "Also, the dead-letter queue daed does not exist" in missing
     assert "The queue was subscribed." in present
     assert "But the" not in present
 

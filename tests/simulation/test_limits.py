@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from tests.simulation.plan import FIFO, LIMITED, POOL, STANDARD, Limits, Plan
-from tests.simulation.test_seeds import BATCH, check
+from tests.simulation.seeds import BATCH, check
 from tests.simulation.world import simulate
 
 QUICK, EXTENDED_BATCHES = 3, 6

@@ -7,22 +7,10 @@ from collections import Counter
 
 import pytest
 
+from tests.simulation.seeds import BATCH, check
 from tests.simulation.world import simulate
 
-QUICK, SLOW, BATCH, EXTENDED_BATCHES = 6, 100, 50, 38
-
-
-def check(seeds):
-    """Runs all, so that one failure hides no other."""
-    deliveries, failures = 0, []
-    for seed in seeds:
-        outcome = simulate(seed)
-        if outcome.violations:
-            failures.append(outcome.explain())
-        deliveries += len(outcome.world.history.deliveries)
-    if failures:
-        pytest.fail("\n\n".join(failures), pytrace=False)
-    assert deliveries
+QUICK, SLOW, EXTENDED_BATCHES = 6, 100, 38
 
 
 @pytest.mark.parametrize("number", range(QUICK))

@@ -11,9 +11,10 @@ told of each change that this node makes. A read of the store must not undo such
 """
 
 from collections.abc import Collection
+from itertools import chain
 
 from cqs.model.queue import QueueName, name_of_arn
-from cqs.model.topic import Topic, TopicName
+from cqs.model.topic import Topic, TopicName, compare_subscriptions
 from cqs.store.interface import TopicCatalog
 
 
@@ -30,8 +31,12 @@ class DeadLetterIndex:
         """Returns the topics with a subscription whose dead letters go to this queue, in no order."""
         return self._topics.get(queue, ())
 
-    def put(self, key: TopicName, topic: Topic | None) -> None:
-        """Records the topic as it was just stored; None stands for a deleted one."""
+    def put(self, key: TopicName, old: Topic | None, topic: Topic | None) -> None:
+        """Records that the topic has just replaced `old` in the store; None stands for no topic. The other
+        subscriptions are looked at only if a changed one has or had a dead-letter queue."""
+        changed = chain(*compare_subscriptions(old, topic).values()) if topic else None
+        if changed is not None and not any(one and one.redrive_policy for one in changed):
+            return
         if self._put_during_read is not None:
             self._put_during_read.add(key)
         self._replace(key, _find_queues(topic) if topic else set())

@@ -142,7 +142,7 @@ class TopicRegistry:
                 new = new and replace(new, version=self._rng.randrange(1, 1 << 63))
                 self._cached.pop(key, None)  # If the write fails, nobody knows what the store has.
                 if await note_write(self._store.replace_topic(old, new), describe_topic(old, new)):
-                    self.dead_letter_queues.put(key, new)
+                    self.dead_letter_queues.put(key, old, new)
                     if new is not None:
                         self._cached[key] = CompiledTopic(new)
                     return new

@@ -1,27 +1,23 @@
 """Messages that keep failing are found within 15 minutes, and those that wait or run by the rules are not."""
 
-from contextlib import suppress
 from functools import partial
 
 import pytest
 
 from cqs.errors import CacheUnavailable, StoreUnavailable
 from cqs.model.queue import Redrive
-from cqs.node import failing, statistics
-from cqs.node.build import build_failure_finder
+from cqs.node import statistics
 from cqs.service import queues, revisibility, visibility
 from cqs.service.delete import delete
 from cqs.service.pause import pause
 from cqs.service.pools import leases
 from cqs.telemetry.metrics import redeliveries
-from cqs.telemetry.metrics.declarations import QUEUE_FAILING
 from cqs.telemetry.metrics.node import NodeMetrics
 from tests.protocol.measured import measured_bench
 from tests.support.cluster import Town
-from tests.support.engine import no_pause, sleeping
+from tests.unit.node.failing_rounds import check, run
 from tests.unit.node.watching import HOUR_MS, MINUTE_MS, send_many
 
-ROUND_MS = round(1_000 * failing.CHECK_S)
 LIMIT = 14
 """In minutes. One is left for a scrape and the evaluation of the rules."""
 
@@ -31,25 +27,6 @@ def measure(bench):
     listener = bench.engine.metrics.listener
     bench.listener.received, bench.listener.deleted = listener.received, listener.deleted
     return bench
-
-
-async def check(bench) -> dict[str, float]:
-    """Makes a round, and returns the gauge by queue."""
-    await sleeping(bench.engine, no_pause, build_failure_finder(bench.engine).step())
-    return {name: count for (_, name), count in (await statistics.snapshot(bench.engine)).gauges[QUEUE_FAILING].items()}
-
-
-async def run(bench, minutes, consume=None) -> list[dict[str, float]]:
-    """Lets time pass, with a call of `consume` before each round. Returns the gauge after each."""
-    seen = []
-    for _ in range(round(minutes * MINUTE_MS / ROUND_MS)):
-        with suppress(CacheUnavailable):
-            await revisibility.step(bench.engine)
-        if consume:
-            await consume()
-        bench.clock.advance_ms(ROUND_MS)
-        seen.append(await check(bench))
-    return seen
 
 
 async def break_consumer(name="orders", **settings):

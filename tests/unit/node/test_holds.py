@@ -10,9 +10,9 @@ from cqs.service.shards.autoscaler import report_load
 from cqs.telemetry.metrics.declarations import QUEUE_HELD_BACK
 from tests.protocol.measured import measured, measured_bench
 from tests.support.engine import ended
-from tests.unit.node.test_failing import run
+from tests.support.limited_queues import create, kinds, pass_ms, take_all, wait_on
+from tests.unit.node.failing_rounds import run
 from tests.unit.node.watching import HOUR_MS, ask, make_takes_empty
-from tests.unit.service.test_flow_control import create, kinds, pass_ms, take_all, wait_on
 
 LIMITS = [{"cqs:rate": "0.001"}, {"cqs:concurrency": "2"}]
 

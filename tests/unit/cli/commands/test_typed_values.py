@@ -6,6 +6,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from cqs.admin.forms.parse import Form
+from cqs.admin.forms.problems import Problems
 from cqs.admin.forms.queue import read_settings
 from cqs.api.attributes import parse_changes
 from cqs.cli.commands.parameters import read_queue_attributes
@@ -35,7 +36,8 @@ def read_flag(name, text):
 
 def read_console(name, text):
     field = ATTRIBUTES[name].field
-    return read_settings(Form([(field, text)]), QueueName("", "a"), "", is_fifo=False, only=[field])
+    with Problems() as problems:
+        return read_settings(Form([(field, text)]), problems, QueueName("", "a"), "", is_fifo=False, only=[field])
 
 
 @pytest.mark.parametrize("read", [read_file, read_flag, read_console])

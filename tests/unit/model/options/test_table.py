@@ -5,6 +5,7 @@ from dataclasses import MISSING, fields
 import pytest
 
 from cqs.admin.forms.parse import Form
+from cqs.admin.forms.problems import Problems
 from cqs.admin.forms.queue import PLAIN, read_settings, write_settings
 from cqs.config import queue_reference
 from cqs.model.flow import Flow
@@ -64,7 +65,9 @@ def test_default_is_a_valid_value(name):
 
 
 def test_console_reads_back_what_it_shows():
-    read = read_settings(Form([*write_settings(Settings()).items()]), QueueName("0" * 12, "q"), "", is_fifo=True)
+    form = Form([*write_settings(Settings()).items()])
+    with Problems() as problems:
+        read = read_settings(form, problems, QueueName("0" * 12, "q"), "", is_fifo=True)
 
     assert Settings(**read) == Settings()
     assert read.keys() >= {one.field for one in PLAIN}
