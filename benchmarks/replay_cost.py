@@ -58,7 +58,7 @@ def _read_workers_cpu_s(session: int) -> float:
 
 
 def _sample(endpoint: str, job: subprocess.Popen[bytes], sent: int) -> tuple[float, float, float]:
-    """Returns the calls, the CPU and the time, once so many messages are sent."""
+    """Returns the calls, the CPU and the time, once this many messages are sent."""
     while job.poll() is None:
         with urlopen(f"{endpoint}/metrics") as page:
             counts = re.findall(r'^cqs_requests_total{action="(\w+)".*} (\S+)', page.read().decode(), re.MULTILINE)

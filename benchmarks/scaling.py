@@ -46,7 +46,7 @@ class Deployment(NamedTuple):
 
 @contextmanager
 def deployed(ring: Ring, count: int) -> Iterator[Deployment]:
-    """So many nodes, ready, on a new keyspace. Raises ApiFailed, CqsError."""
+    """This many nodes, ready, on a new keyspace. Raises ApiFailed, CqsError."""
     keyspace = f"scaling_{count}"
     asyncio.run(schema.apply(Options(hosts=tuple(ring.contact_points), port=ring.port, keyspace=keyspace), {}))
     with ExitStack() as stack:

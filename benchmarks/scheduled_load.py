@@ -41,7 +41,7 @@ class Workload:
     `connections`: the most sends under way, with those that wait for a retry. A further one is skipped.
     `groups`: of each queue; with any, the queues are FIFO.
     `has_topic`: a send is a publish to a topic, which copies it to every queue. Each copy counts as a message.
-    `backlog`: so many messages are stored before the consumers begin.
+    `backlog`: this many messages are stored before the consumers begin.
     `send_timeout_s`: how long a send waits for its answer before it is retried.
     `count_max`, `wait_s`: how many messages a receive asks for, and how long it waits.
     `work_s`: how long a consumer works on the messages of a receive before it deletes them."""
@@ -241,7 +241,7 @@ class ScheduledLoad:
         return [self.summarize(*pair) for pair in pairwise(edges)]
 
     def count_overdue(self, seconds: float) -> int:
-        """Returns how many messages were acknowledged more than so long ago, and have not been delivered."""
+        """Returns how many messages were acknowledged more than this long ago, and have not been delivered."""
         return self._ledger.count_missing(time.monotonic() - seconds)
 
     async def call(self, action: str, queue: int, **members: object) -> dict[str, Any]:

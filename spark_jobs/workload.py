@@ -106,12 +106,12 @@ class Workload:
     drop_probability: float = 0.0
     """The probability that a call loses its request or its answer, half and half; the client retries."""
     listeners: int = 0
-    """If set, each of `queues` is a topic with so many subscribed queues, and each of these has `receivers`."""
+    """If set, each of `queues` is a topic with this many subscribed queues, and each of these has `receivers`."""
     is_pool: bool = False
     pause_ms: int = 0
     """A receiver's pause after an empty response."""
     fifo_queues: int = 0
-    """So many of `queues` are FIFO queues; `is_fifo` makes all of them so."""
+    """This many of `queues` are FIFO queues; `is_fifo` makes all of them so."""
     idle_s: float = 2.0
     """How long a queue must stay empty to count as drained; after a failed call, a visibility timeout longer."""
     has_workers: bool = False

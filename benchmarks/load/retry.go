@@ -53,7 +53,7 @@ func (r *reactor) skipNode(c *client) bool {
 	return true
 }
 
-// moveTo makes the client use the node that is so many places after its own.
+// moveTo makes the client use the node that is this many places after its own.
 func (r *reactor) moveTo(c *client, hops int) {
 	if c.hops != hops {
 		c.hops = hops

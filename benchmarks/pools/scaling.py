@@ -71,7 +71,7 @@ def deployed(worker_count: int) -> Iterator[Deployment]:
 
 
 def measure(workers: int, seconds: float) -> table.Row:
-    """Enqueues work for about so many seconds, and times it without its first and last tenth."""
+    """Enqueues work for about this many seconds, and times it without its first and last tenth."""
     ideal = workers * _CONCURRENCY / app.JOB_S
     jobs = round(ideal * seconds)
     with deployed(workers) as deployment:

@@ -100,5 +100,5 @@ def weigh(action: Action, given: Shape, request_bytes: int) -> int:
 
 
 def weigh_entries(request_bytes: int, count: int) -> int:
-    """Returns the size of the permit for requests with so many bytes and messages."""
+    """Returns the size of the permit for requests with this many bytes and messages."""
     return request_bytes + count * ENTRY_BYTES

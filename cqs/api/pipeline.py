@@ -62,7 +62,7 @@ from cqs.util.fair_semaphore import Permit
 CALLS_MAX = 128
 """The most calls that are served together; the first of them waits for the others."""
 MESSAGES_MAX = 40
-"""The most messages of a group, which is admitted as one call. So many messages of the largest size fit into the
+"""The most messages of a group, which is admitted as one call. This many messages of the largest size fit into the
 smallest budget for answers."""
 JOIN_S_MAX = 0.05
 """The longest that sends wait here for earlier ones. They go on to the store's scheduler, which may refuse them."""

@@ -54,7 +54,7 @@ class Cipher:
         return self._encrypt(plain, owner, os.urandom(_NONCE_BYTES))
 
     def generate_key(self, size: int, owner: str) -> bytes:
-        """Returns a random key of so many bytes, encrypted and bound to `owner`."""
+        """Returns a random key of this many bytes, encrypted and bound to `owner`."""
         key = os.urandom(size)
         return self._encrypt(key, owner, _derive_nonce(key))
 

@@ -51,7 +51,7 @@ from cqs.util.plural import counted, plural
 
 DRAINING_WAIT_MS = 1_000
 EMPTY_S = 0.25
-"""For so long a queue that was found empty is trusted to be; this bounds what a lost wake-up holds up."""
+"""A queue that was found empty counts as empty for this long, which bounds the delay from a lost wake-up."""
 
 
 class Waiter:
@@ -318,7 +318,7 @@ class Waiters:
         return woken
 
     def wake_within(self, queue_uid: int, pause_s: float) -> None:
-        """Wakes one of the queue's waiters within so long, for a queue whose messages nothing announces. The waiters
+        """Wakes one of the queue's waiters within this time, for a queue whose messages nothing announces. The waiters
         share one timer, so the queue is polled at the same pace however many they are."""
         queue, at_s = self._queues.get(queue_uid), asyncio.get_running_loop().time() + pause_s
         if queue is not None and at_s < queue.timer_s:

@@ -19,7 +19,7 @@ CHECK_MS = 1_000
 LOW_WATER = 1_000
 """With fewer ready messages than this, a partial shard tells receives that it needs a top-up."""
 TOP_UP_LEASE_MS = 3_000
-"""After its last page, a top-up keeps others from beginning for so long."""
+"""After its last page, a top-up keeps others from beginning for this long."""
 PENDING_MAX = 1_000
 """How many messages a shard remembers that were sent during a top-up and not admitted to the window."""
 CAPACITY_MIN = 50

@@ -41,7 +41,7 @@ REFRESH_S_MIN = 1.0
 RETRY_S = 30.0
 """The time until a node that could not be used, or an endpoint that refused to name the nodes, is asked again."""
 VIEW_S_MAX = 30.0
-"""A view that no response has confirmed for so long is not used: its addresses may have new owners."""
+"""A view that no response has confirmed for this long is not used: its addresses may have new owners."""
 _RANKS_CACHED_MAX = 4_096
 Describe = Callable[[Settings], Awaitable[DescribeClusterResult]]
 

@@ -31,7 +31,7 @@ from cqs.util.retry import Backoff
 
 DOWN_S, ALONE_S = 3.0, 1.5
 EXPECTED_S = 2 * DOWN_S
-"""For so long after it has lost a server, a node expects a failover."""
+"""For this long after it has lost a server, a node expects a failover."""
 QUIET_S, QUIET_S_MAX = 30.0, 1_800.0
 FORGIVEN_MS = 3_600_000
 """The outages of a server that has been in for this long no longer count."""

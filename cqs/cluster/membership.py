@@ -34,7 +34,7 @@ AHEAD_MS_MAX = 5_000
 SKEW_MS_MAX = 2 * AHEAD_MS_MAX
 """The most that two acceptable clocks may differ by."""
 CLOCK_CHECK_S, AGREED_MS = 5.0, 500
-"""While this node's clock is within AGREED_MS of the store's, the store's is read only so often."""
+"""While this node's clock is within AGREED_MS of the store's, the store's clock is read only at this interval."""
 MISSED_MAX = 3
 """Failed heartbeats in a row before this node checks whether anything of the store answers."""
 

@@ -24,8 +24,8 @@ from cqs.model.sharding.server_list import ListedServer, ServerList, ServerState
 from cqs.store.coordination import Node
 
 RECONNECT_HEARTBEATS = 4
-"""While nodes reach different processes, each reconnects at once and again after so many heartbeats. One that does not
-reach the primary goes on doing so."""
+"""While nodes reach different processes, each reconnects at once and again after this many heartbeats. One that does
+not reach the primary goes on doing so."""
 
 
 class Reconnects:

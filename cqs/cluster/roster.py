@@ -25,7 +25,7 @@ import msgspec
 from cqs.store.coordination import Coordination, Node
 
 READERS = 4
-"""About so many nodes do a duty at a time, where nodes take turns."""
+"""About this many nodes do a duty at a time, where nodes take turns."""
 DIGEST_TTL_MS = 3_000
 
 

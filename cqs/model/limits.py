@@ -23,7 +23,7 @@ POLICY_PRINCIPALS_MAX, POLICY_CONDITIONS_MAX = 50, 10
 """The most principals and conditions in one statement."""
 IN_FLIGHT_MAX = 120_000
 FIFO_LOOKAHEAD = 120_000
-"""SQS looks at so many of a FIFO queue's first messages for a free group."""
+"""SQS looks at this many of a FIFO queue's first messages for a free group."""
 TRACE_HEADER_MAX = 4_096
 """Not an SQS limit: SQS only requires an X-Ray header, which has a few hundred characters and counts towards no other
 limit."""

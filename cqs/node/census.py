@@ -40,7 +40,7 @@ from cqs.util.loops import DONE, Loop, Sleep
 
 LOOK_S = 1.0
 ROUND_MESSAGES, ROUND_S = 100_000, 30.0
-"""A round reads about so many messages of each kind of shard, for this time at most."""
+"""A round reads about this many messages of each kind of shard, for this time at most."""
 ROUND_SHARDS, CLUSTER_ROUND_SHARDS, IDLE_SHARDS = 10_000, 500, 20
 """The most shards of a kind that a round reads: on a standalone node, in a cluster, and of a cluster's idle ones."""
 REPEAT_BYTES = 32_000
@@ -50,9 +50,9 @@ AFTER_GAP_S = 45.0
 """Where clocks may differ, the inventory and the census are repeated after this time, so that they are later than a
 start or a gap by every clock."""
 RETRY_S = 900.0
-"""A failure is reported for so long, unless its shard is counted before."""
+"""A failure is reported for this long, unless its shard is counted before."""
 _DAY_MS, _RELIST_MS = 86_400_000, 120_000
-"""All addresses are listed again so long after midnight UTC, when every server has begun a file of the new day."""
+"""All addresses are listed again this long after midnight UTC, when every server has begun a file of the new day."""
 _ROUND, _INVENTORY = "round", "inventory"
 """The subjects of a round's failures, which the looks between two rounds must not clear."""
 _log = structlog.get_logger("cqs.journal")

@@ -22,8 +22,8 @@ from cqs.util.loops import Loop
 
 CHECK_S = 15.0
 FORGOTTEN_MS = 600_000
-"""A message is forgotten if it is not redelivered so long after its delivery was to end. Then a long job has it, or no
-consumer is left."""
+"""A message is forgotten if it is not redelivered this long after its delivery was to end. Then a long job has it, or
+no consumer is left."""
 SAMPLED_QUEUES_MAX, SAMPLED_MAX = 50, 20
 """Of how many queues a round samples the messages in flight, and how many in each shard."""
 FAILED_MIN = 5

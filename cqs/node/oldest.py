@@ -41,7 +41,7 @@ PERIOD_MS = 60_000
 PAUSE_S, PAUSE_FACTOR = 0.01, 9
 """The pause before each read, and the pause after it as a multiple of the read's duration, up to PERIOD_MS."""
 UNSEEN_AT_ONCE = 200
-"""In a cluster, a round reads so many of the queues that have no record yet and no mark."""
+"""In a cluster, a round reads this many of the queues that have no record yet and no mark."""
 PASS_MS = 1_800_000
 """In a cluster, the queues without a mark are read again after this time."""
 QUEUES_AT_ONCE = 1_000

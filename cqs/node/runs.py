@@ -37,7 +37,8 @@ LOOK_S = 1
 """How often the heartbeats are compared with the record, both in memory."""
 READ_S = 10
 ABSENT_LOOKS = 15
-"""A node is dead when it is missed so often in a row. After an outage of the store, all are missed for a moment."""
+"""A node is dead when it is missed this many times in a row. After an outage of the store, all nodes are missed for a
+moment."""
 RENEW_MS = 60_000
 """How often the active server of a pair notes that its term lasts: an unrecorded term began after that."""
 REPEAT_S = 600

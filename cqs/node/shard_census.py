@@ -24,11 +24,11 @@ from cqs.telemetry.audit.census import MESSAGES_MAX, MINUTE_MS, build_census, en
 from cqs.telemetry.journal.journal import Journal
 
 TURN_MESSAGES, TURN_S = 20_000, 2.0
-"""A turn ends after so many messages, or after this time."""
+"""A turn ends after this many messages, or after this time."""
 FEW = 100
-"""A record of so few messages always lists their addresses."""
+"""A record of at most this many messages always lists their addresses."""
 LIST_EVERY = 16
-"""One repeat in so many lists all addresses, for a reader that lacks an earlier file."""
+"""One repeat in this many lists all addresses, for a reader that lacks an earlier file."""
 SETTLED_MS = 60_000
 """Nearly all messages are stored within this time after that in their address. Until then, an unchanged digest may hide
 a message that came and was lost between two reads."""

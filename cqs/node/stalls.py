@@ -38,7 +38,7 @@ waits."""
 CHECK_S, RECHECK_S = 10.0, 60.0
 """The pause between rounds, and after a check that found nothing deliverable."""
 ASKED_S = 300.0
-"""A queue without a receive for so long is no longer being asked."""
+"""A queue without a receive for this long is no longer being asked."""
 SCANNED_MAX = 1_000
 UNSUSPECTED_MAX = 5
 """How many queues with nothing ready in the cache are checked in one round."""

@@ -175,7 +175,7 @@ async def _watch(
 
 
 def _size_first_reservation(request: ReceiveRequest, count: int) -> int:
-    """Returns the bytes that a poll for so many messages reserves before its take."""
+    """Returns the bytes that a poll for this many messages reserves before its take."""
     if request.permit is None or (request.reserves_late and not request.permit.is_crowded):
         return 0
     return count * limits.MESSAGE_SIZE_MAX

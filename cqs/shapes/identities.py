@@ -159,7 +159,7 @@ class AddKeyResult(Output, frozen=True, kw_only=True, gc=False):
 
 class ResealKeysResult(Output, frozen=True, kw_only=True, gc=False):
     """Counts the keys that were encrypted again. `resealed` of `total` access keys were not encrypted with the first
-    master key before, nor were so many `sealing_keys` and `data_keys`."""
+    master key before, and `sealing_keys` and `data_keys` count the keys of those kinds that were not."""
 
     resealed: int
     total: int

@@ -6,7 +6,7 @@ from cqs.shapes.shape import Output, Shape
 
 
 class PauseQueueRequest(Shape, frozen=True, kw_only=True, gc=False):
-    """Stops a queue's deliveries for so many seconds, or until it is resumed. Sends and retention go on."""
+    """Stops a queue's deliveries for this many seconds, or until it is resumed. Sends and retention go on."""
 
     queue_url: str
     seconds: int | None = None

@@ -29,7 +29,7 @@ PERIOD_MS = 300_000
 """The length of the periods by which activity marks are kept. A period's number is the time divided by this. All
 versions must agree on it."""
 _PURGE_EVERY = 1_024
-"""Expired leases leave memory once in so many new ones."""
+"""Expired leases leave memory once in this many new ones."""
 
 
 class Node(msgspec.Struct, frozen=True, kw_only=True):

@@ -44,7 +44,7 @@ class EventListener(Protocol):
         """Reports, in place of `received`, that the retry of a receive got the leases of an earlier attempt."""
 
     def publish_replayed(self, topic: Topic, count: int) -> None:
-        """Reports that the retry of a publish was answered with the ids of so many earlier messages."""
+        """Reports that the retry of a publish was answered with the ids of this many earlier messages."""
 
     def received_nothing(self, queue: Queue) -> None:
         """Reports a receive that returned no message."""

@@ -20,7 +20,7 @@ class Backoff:
         return self.compute_s(self.failures)
 
     def compute_s(self, failures: int) -> float:
-        """Returns the pause after so many failures in a row."""
+        """Returns the pause after this many failures in a row."""
         return min(self.first_s * 2.0 ** min(failures - 1, _DOUBLINGS_MAX), self.max_s)
 
     def reset(self) -> None:

@@ -16,7 +16,7 @@ TASKS_MAX = 1_000
 TURNS_AT_ONCE, TURNS_WAITING_MAX = 8, 10_000
 """How many tasks of `start_in_turn` may run at once, and how many may be queued."""
 PATIENT_EVERY = 8
-"""While other tasks wait, a patient one gets one turn in so many."""
+"""While other tasks wait, a patient one gets one turn in this many."""
 DRAIN_S_MAX = 5.0
 SILENT_S_MAX = 300.0
 """How long a task may go without `report_progress` before it counts as hanging."""

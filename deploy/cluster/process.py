@@ -86,7 +86,7 @@ class Process:
             self.send_signal(signal.SIGTERM)
 
     def terminate(self, seconds: float) -> int:
-        """A graceful stop, forced after so long; returns the exit code. Idempotent: 0 when nothing runs."""
+        """A graceful stop, forced after this long; returns the exit code. Idempotent: 0 when nothing runs."""
         if self._process is not None:
             self.ask_to_stop()
             with contextlib.suppress(subprocess.TimeoutExpired):

@@ -42,7 +42,7 @@ class Period:
     """`judged_ms` and `unseen` are as in `cqs.telemetry.audit.statement.Statement`."""
 
     def judge(self, from_ms: int, wrong: int, undecided: int, length_ms: int = WINDOW_MS) -> WindowVerdict:
-        """Returns the verdict of a window with so many losses or violations, and undecided messages."""
+        """Returns the verdict of a window with this many losses or violations, and undecided messages."""
         if wrong:
             return "violated"
         if undecided or any(gap.from_ms < from_ms + length_ms and from_ms <= gap.until_ms for gap in self.gaps):

@@ -8,7 +8,7 @@ from pyspark.sql import DataFrame
 from spark_jobs.checks.evidence import CLOCKS, Doubt
 
 _DRIFT_MS = 600_000
-"""Clocks that are seen to differ are doubted for so long before and after."""
+"""Clocks that are seen to differ are doubted for this long before and after."""
 
 
 class ClockDifference(NamedTuple):

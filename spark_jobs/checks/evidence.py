@@ -21,7 +21,7 @@ from spark_jobs.journal.pruning import RETENTION_MS
 LOGGED_LATE_MS = 10_000
 """The longest time between a message leaving the store and its delete, move or expiry being logged."""
 WRITE_MS_MAX = 30_000
-"""A write with an unknown outcome may still take effect so long after it was recorded."""
+"""A write with an unknown outcome may still take effect this long after it was recorded."""
 ALWAYS_STORED_MS = RETENTION_MS - 3_600_000
 """Every store keeps messages at least this long, whatever the clocks of its nodes say."""
 CLOCKS, MISSING_NODE = "a difference between clocks", "the absence of a node's journal"

@@ -103,7 +103,7 @@ class Message(msgspec.Struct, kw_only=True, gc=False):
     last_received_ms: int | None = None
     stepped_ms: int | None = None
     """How far a server's clock seems to have stepped back: it logged the message's end after a delivery, but dated it
-    so much earlier."""
+    this much earlier."""
     missing_ms: int | None = None
     """When a record first showed that it had left the store, unless it was consumed or moved."""
     stored_md5: str | None = None

@@ -85,7 +85,7 @@ PARTITION_BYTES = 4_000_000
 STEPS_A_PARTITION = 300_000
 _PARTITIONS_DEFAULT = 200
 SMALL_STEPS_MAX = 100_000
-"""From so many events on, a stream's batch is spread over its cluster."""
+"""From this many events on, a stream's batch is spread over its cluster."""
 _SMALL_AT_RUN_TIME = [name for name in SMALL if name.startswith("spark.sql.") and "artifact" not in name]
 _FOR_ONE_PARTITION = ("spark.sql.adaptive.enabled", "spark.sql.autoBroadcastJoinThreshold")
 
@@ -100,7 +100,7 @@ def settings_for(folders: Sequence[str], since_s: float = 0.0) -> dict[str, str]
 
 
 def settings_for_size(held: int) -> dict[str, str]:
-    """Chooses the settings for so many bytes of journal files."""
+    """Chooses the settings for this many bytes of journal files."""
     if is_submitted():
         return {}
     if held < SMALL_BYTES_MAX:
@@ -117,14 +117,14 @@ def count_partitions(spark: SparkSession) -> int:
 
 def choose_small_settings(spark: SparkSession) -> dict[str, str]:
     """Returns those of the SMALL settings that a running session can change, and that its owner has not set. A session
-    with its own number of partitions keeps what spares it the shuffles of so many."""
+    with its own number of partitions keeps what spares it the shuffles of that many partitions."""
     unset = [name for name in _SMALL_AT_RUN_TIME if spark.conf.get(name, None) is None]
     return {name: SMALL[name] for name in unset if PARTITIONS in unset or name not in _FOR_ONE_PARTITION}
 
 
 @contextmanager
 def fitting_cluster(spark: SparkSession, held: int) -> Iterator[None]:
-    """Applies `choose_small_settings` within the block, if so many bytes of journal files are few."""
+    """Applies `choose_small_settings` within the block, if the journal files have few enough bytes."""
     small = choose_small_settings(spark) if held < SMALL_BYTES_MAX else {}
     for name, value in small.items():
         spark.conf.set(name, value)

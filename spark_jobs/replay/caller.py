@@ -24,7 +24,7 @@ PATIENCE_S = 60.0
 """How long a call is repeated while the server is away."""
 RETRY_S, RETRY_S_MAX, REFUSALS_MAX = 0.2, 1.0, 12
 GONE_TRIES = 5
-"""After so many refusals a missing queue is created again. Not at once: the tasks of an interrupted run live on for a
+"""After this many refusals a missing queue is created again. Not at once: the tasks of an interrupted run live on for a
 moment while it removes its queues."""
 Fields = dict[str, Any]
 
@@ -47,7 +47,7 @@ class Caller:
         """Some servers crash when queues are created at the same time."""
 
     def expect(self, within_s: float) -> None:
-        """Keeps the run going for at least so long."""
+        """Keeps the run going for at least this long."""
         self.expected_s = max(self.expected_s, self.scheduler.now_s() + within_s)
 
     async def call(

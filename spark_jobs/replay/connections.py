@@ -20,7 +20,7 @@ HANDSHAKES_MAX = 2
 """The most concurrent TLS handshakes with one node. More would slow it down, and each slow answer would cause still
 more."""
 SMALL_BYTES, LARGE_READS_MAX, RESPONSE_BYTES_MAX = 65_536, 8, 32 << 20
-"""Only so many responses are read beyond SMALL_BYTES at a time: a thousand receives may get ten MiB each."""
+"""Only this many responses are read beyond SMALL_BYTES at a time: a thousand receives may get ten MiB each."""
 
 
 @dataclass(slots=True)

@@ -24,9 +24,9 @@ from spark_jobs.replay.steps import Held, Steps
 POLLERS_MAX, SCHEDULED_MAX = 32, 2_000
 """The most receives that a task has unanswered for a queue: without a schedule, and on one."""
 HELD_MAX = 100_000
-"""While so many steps of a task are pending, it receives nothing."""
+"""While this many steps of a task are pending, it receives nothing."""
 DELETES_MAX = 5
-"""A message that comes again after so many deletes does not keep the run going: it may come for ever."""
+"""A message that comes again after this many deletes does not keep the run going: it may come for ever."""
 WAIT_S = 1
 _COUNT = "ApproximateReceiveCount"
 _REMEMBERED_MAX = 10_000

@@ -40,7 +40,7 @@ Calls = Sequence[Iterator[Call | ConsumerCall]]
 ReadCalls = Callable[[int, Iterable[pa.RecordBatch]], Calls]
 """Returns the streams of calls of a task, given its number and its rows."""
 _BATCHES_MAX = 100
-"""While so many batches of observations wait for Spark, the task stands still, which shows as its lag."""
+"""While this many batches of observations wait for Spark, the task stands still, which shows as its lag."""
 
 
 def replay(

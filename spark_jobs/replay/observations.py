@@ -59,7 +59,7 @@ class Observation(msgspec.Struct, gc=False):
     is_unread: bool = False
     """In the recording, nobody received the message of this send."""
     retention_ms: int = 0
-    """After so long the message of this send expires; 0 = not within a run."""
+    """After this long the message of this send expires; 0 = not within a run."""
 
 
 _SCHEMA = to_arrow(Observation)

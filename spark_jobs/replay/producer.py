@@ -26,7 +26,8 @@ from spark_jobs.replay.scheduler import Due
 from spark_jobs.replay.script import build_attempts, encode_script
 
 WAITING_MAX, UNPACED_MAX = 20_000, 16
-"""So many calls may be due and not answered: on a schedule, and without one. Their bodies are built when they begin."""
+"""The most calls that may be due and unanswered, with a schedule and without one. A body is built when its call
+begins."""
 _REPEAT_S_MAX = DEDUP_WINDOW_MS / 1_000 - 70
 """The longest time after which a deduplicated send is repeated. A later repeat is left out: with its retries, it might
 come after the server has rightly forgotten the first."""

@@ -16,9 +16,9 @@ from spark_jobs.replay.plan import CONSUMER_ACTIONS, RECEIVE, STEP_ACTIONS, Plan
 IDLE_MS = 30_000
 """For how long before the first send, and after the last message, empty receives are replayed."""
 SHORT_POLL_MS = 50
-"""A short poll is played so much later, so that it does not overtake the send of a message that it got."""
+"""A short poll is played this much later, so that it does not overtake the send of a message that it got."""
 TASK_RATE = 1_000
-"""The consumers of a queue stay in one task, where they can fill batches, up to so many calls a second."""
+"""The consumers of a queue stay in one task, where they can fill batches, up to this many calls a second."""
 RECORDED_SHARE = 0.9
 """The share of a queue's receives that must be on record for it to get a schedule. Older nodes record none."""
 IS_POLL = f"action IN ('{RECEIVE}', 'PopMessages')"
@@ -35,7 +35,7 @@ def select_calls(alive: DataFrame) -> DataFrame:
 
 
 def omit_idle_time(calls: DataFrame, entries: DataFrame) -> DataFrame:
-    """Selects the calls from IDLE_MS before the first of the `entries` until so long after the last message."""
+    """Selects the calls from IDLE_MS before the first of the `entries` until IDLE_MS after the last message."""
     times = union_all(entries.selectExpr("due_ms", "due_ms AS at_ms"), calls.where("NOT is_empty").select("at_ms"))
     first_ms, last_ms = times.selectExpr("min(due_ms)", "max(at_ms)").collect()[0]
     return calls.where(f"at_ms BETWEEN {first_ms - IDLE_MS} AND {last_ms + IDLE_MS}")

@@ -12,8 +12,8 @@ from spark_jobs.report.html import bullets, fold, number, table
 from spark_jobs.report.paper_table import HEAD
 
 WORSE_FACTOR, WORSE_MS = 2, 50
-"""A time is marked as worse if it exceeds its baseline by both this factor and so many ms. The baseline is the compared
-run, or else the recording."""
+"""A time is marked as worse if it exceeds its baseline by both this factor and this many ms. The baseline is the
+compared run, or else the recording."""
 _COLOURS = {Pace.KEPT: "proven", Pace.SERVER: "violated", Pace.GENERATOR: "unproven", Pace.NONE: "soft"}
 _COUNTS = {
     "messages sent": "sent",

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 ROW_SCHEMA = "address string, uid long, generation long, md5 string"
 GENERATION_BITS = 15
-"""Messages are stored under an id that has the generation in so many low bits, and the shard's uid above them."""
+"""Messages are stored under an id that has the generation in this many low bits, and the shard's uid above them."""
 BODY_MD5 = f"nullif(md5(body), '{md5(SEALED_BODY.encode(), usedforsecurity=False).hexdigest()}')"
 """The SQL for the digest that the journal has of a message: `body` is its text in UTF-8. NULL if it is encrypted. Valid
 in the SQL of SQLite, PostgreSQL and Spark. A feature that stores bodies in another way changes this, and raises the

@@ -47,7 +47,7 @@ from spark_jobs.stream.tables import TableChanges, create_tables
 KEEP_MS = 3 * DAY_MS
 POLL_S = 10
 IDLE_MS_MAX = 1_800_000
-"""An idle stream runs a batch after so long, which counts the empty receives and stores the offset."""
+"""An idle stream runs a batch after this long, which counts the empty receives and stores the offset."""
 _ATTEMPTS = 3
 
 

@@ -57,7 +57,7 @@ class Totals:
         self.latency_max: int | None = None
 
     def add(self, row: Mapping[str, Any]) -> None:
-        """Adds a row with any of COUNTS and `latency_max`. With `from_ms`, it also has so many `messages` of one
+        """Adds a row with any of COUNTS and `latency_max`. With `from_ms`, it also has this many `messages` of one
         `latency_ms`, or `latencies`, which are such pairs."""
         for name, value in row.items():
             if value is not None and name in _NAMES:

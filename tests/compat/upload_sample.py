@@ -85,7 +85,7 @@ class _Servers(Golden):
         list(upload_pending(self._directory / "journal", open_archive(str(root)), self.clock))
 
     def tick_until(self, before_hour_ms: int) -> None:
-        """Moves the clock to so long before the next full hour."""
+        """Moves the clock to this long before the next full hour."""
         self.tick(HOUR_MS - self.clock.now_ms() % HOUR_MS - before_hour_ms)
 
 

@@ -90,7 +90,7 @@ _TWO_DATACENTERS = Load(
 )
 """Pops need `cassandra_writes = "each"` there."""
 _ONE_OF_THREE = Load(messages=4_000, fifo_queues=6, rate=200, hidden_s=10)
-"""With so many FIFO queues, each Cassandra node is likely to coordinate the conditional writes of one."""
+"""With this many FIFO queues, each Cassandra node is likely to coordinate the conditional writes of one."""
 
 _PAIR = Load(messages=1_600, fifo_queues=3, rate=200, tries=32)
 

@@ -32,7 +32,7 @@ BACKLOG, DEEP = 1_000_000, ("deep", "deep.fifo")
 READ_BYTES_MAX = 20 * BACKLOG
 """Before the first delivery. To load a message takes about 100."""
 QUIET_S = 1.3
-"""After so long, the polls of readers that were told to rest have ended."""
+"""After this long, the polls of readers that were told to rest have ended."""
 SHORT_HOLD = "--hold-timeout", "500ms"
 """Calls are held, and then refused while a fault lasts."""
 _GAUGE = "gauge.fifo"
@@ -58,7 +58,7 @@ class Round:
         self.began_s = time.monotonic()
 
     def note_isolation(self, left_s: float = LEASE_S) -> None:
-        """The active node has lost the database since `begin`, and may go on delivering for so long."""
+        """The active node has lost the database since `begin`, and may go on delivering for this long."""
         self.run.history.isolated.append(Fault("isolated", self.began_s, time.monotonic() + left_s))
 
     def expect(self, is_met: object, guarantee: str) -> None:

@@ -11,7 +11,7 @@ from tests.drills.history import Call, History, Send
 from tests.drills.load import PROBE_ROUNDS
 
 RECOVERY_S = 15.0
-"""For how long after a fault calls may fail: the queues of a Redis server move, or a FIFO retry waits, for so long."""
+"""Calls may fail for this long after a fault, while the queues of a Redis server move or a FIFO retry waits."""
 FAILED_SHARE = 0.01
 """Of the attempts in calm times. A client learns only by a failure that an idle connection was closed."""
 

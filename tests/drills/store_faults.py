@@ -30,8 +30,8 @@ class _DiskFull(Exception):
 
 
 async def cassandra_paused(place: Place, run: Run, scale: Scale, rng: random.Random) -> None:
-    """Pauses all Cassandra nodes, for at most PAUSE_S_MAX: so long calls wait. After a longer pause clients would retry
-    sends that succeed later, which creates duplicates."""
+    """Pauses all Cassandra nodes, for at most PAUSE_S_MAX: calls wait that long. After a longer pause clients would
+    retry sends that succeed later, which creates duplicates."""
     await _paused(place, run, min(scale.pause_s, PAUSE_S_MAX))
 
 

@@ -41,7 +41,7 @@ from tests.support.needs import needs
 pytestmark = [pytest.mark.extended, needs("redis-server", "java", "mvn")]
 
 MOVE_S = 15
-"""Within so long, the queues of a lost server deliver again, as the guide says."""
+"""Within this time, the queues of a lost server deliver again, as the guide says."""
 QUEUES = int(os.environ.get("DRILL_QUEUES", 2_000))
 THIN_RATE, LATE_S = 100, 2
 DELETES = int(os.environ.get("DRILL_DELETES", 2_000_000))

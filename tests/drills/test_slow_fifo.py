@@ -34,7 +34,7 @@ TOPIC = Workload(queues=20, consumers=1, groups=50, has_topic=True)
 WARM_UP_S, SLOW_REDIS_S, SLOW_STORE_S, RECOVERY_S = 40, 20, 60, 10
 FULL, DELIVERED_SHARE_MIN, OFFERED_SHARE_MIN = 0.9, 0.7, 0.1
 PUBLISH_STEP_S = 30
-"""Publishes to a slow store end in waves. So long a time must see one."""
+"""Publishes to a slow store end in waves. A period of this length must include a wave."""
 
 
 async def warm_up(endpoints: Sequence[str]) -> None:

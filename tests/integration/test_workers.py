@@ -32,7 +32,7 @@ pytestmark = pytest.mark.slow
 
 WORKERS = 3
 SENDS_MAX = 6_000
-"""Which worker accepts a connection is a race; in so many, each wins one."""
+"""Which worker accepts a connection is a race; among this many connections, each worker wins one."""
 FOLDERS = Path(tempfile.gettempdir())
 
 cluster = [needs("java", "mvn", "redis-server"), pytest.mark.slow]

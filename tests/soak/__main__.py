@@ -30,7 +30,7 @@ from tests.support.cassandra_server import Ring, Tuning
 
 SAMPLES = 180
 OVERTIME_S = 1_200
-"""A cluster that needs so much longer than planned has not kept up."""
+"""A cluster that needs this much longer than planned has not kept up."""
 RULES = Drill("soak", Kind.RING, nothing, duplicates_each=8 * BATCH, nodes=2, servers=2, settle_s=60.0)
 """A Redis server that was taken out is taken back over 30 s after its fault, and its queues then move again."""
 

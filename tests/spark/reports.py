@@ -72,7 +72,7 @@ def example(kind, index=0):
 
 
 def view(kinds=None, *, has_gap=False, is_drained=True, store=None, **figures) -> Audit:
-    """An audit with so many findings of each kind, and the verdict that follows."""
+    """An audit with this many findings of each kind, and the verdict that follows."""
     base, kinds = found(has_gap=has_gap), dict(kinds or {})
     rows = [example(kind, index) for kind, count in sorted(kinds.items()) for index in range(min(count, EXAMPLES_MAX))]
     totals = replace(base.totals, duplicates=kinds.pop("duplicate", 0), found=kinds, **figures)

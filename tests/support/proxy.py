@@ -9,7 +9,7 @@ lose_request         the next request never arrives, and its connection is close
 lose_answer          the same for the next answer: its request took effect
 doomed               the same for the answer to the next request that contains these bytes
 drop_share           the same for any chunk of bytes in either direction, with this probability
-answer_delay_s       each chunk of answers is held back for so long
+answer_delay_s       each chunk of answers is held back for this long
 bytes_per_s          requests and answers share a slow link
 """
 

@@ -57,7 +57,7 @@ class Router:
         self._runners = {"": api, **await self._mount(self.site)}
 
     async def stop(self, stop_s_max: float) -> None:
-        """Waits so long for the handlers that run, cancels the rest, and stops the applications. Idempotent."""
+        """Waits this long for the handlers that run, cancels the rest, and stops the applications. Idempotent."""
         await _shut_down(list(self._runners.values()), stop_s_max)
 
     @asynccontextmanager

@@ -261,7 +261,7 @@ class Connection:
             return DONE
         driver: Driver | None = None
         began_s = self._loop.time()
-        report_progress(FIRST_S)  # DNS may take so long.
+        report_progress(FIRST_S)  # DNS may take this long.
         try:
             if self.address.sentinels:
                 await self._find_master()

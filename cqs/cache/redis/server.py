@@ -67,7 +67,7 @@ from cqs.util.loops import Loop
 REGAIN_S = 0.5
 LOOK_S = 0.5
 GRACE_TIMEOUTS = 2
-"""Calls wait for a silent server for so many more timeouts. They fail before `cqs.cluster.failover` takes it out."""
+"""Calls wait for a silent server for this many more timeouts. They fail before `cqs.cluster.failover` takes it out."""
 SENDS_SHARE_MIN = 0.04
 ENTRY_BYTES = 500
 """About what a FIFO message takes without its content; a standard one takes less."""

@@ -11,7 +11,7 @@ from cqs.cache.redis.replies import Reply
 
 SLOW_S = 0.2
 SAMPLES, LATE_MIN = 5, 3
-"""A server is slow if so many of its last answers were late. A single stall makes only one late."""
+"""A server is slow if this many of its last answers were late. A single stall makes only one late."""
 TURNS = 4
 """The iterations of the event loop in which an answer that has arrived reaches its caller. An answer gets them beyond
 SLOW_S, so that a busy node does not blame the server."""

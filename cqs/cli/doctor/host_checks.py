@@ -43,8 +43,8 @@ def check_host(config: Config, backend: Backend | None) -> Iterator[Finding]:
 
 
 def _files(connections_max: int) -> Finding:
-    """Checks that the hard limit on open files allows so many connections. The server raises the soft limit to the hard
-    one by itself."""
+    """Checks that the hard limit on open files allows this many connections. The server raises the soft limit to the
+    hard one by itself."""
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if hard != resource.RLIM_INFINITY and hard < connections_max + FILES_RESERVED:
         make_finding = error if is_too_low(hard) else warning

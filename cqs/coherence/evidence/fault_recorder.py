@@ -23,11 +23,11 @@ from cqs.util.loops import Loop
 
 STEP_S = 1.0
 NEW_MS = 5_000
-"""The first fill of an idle queue begins so soon after its first send."""
+"""The first fill of an idle queue begins this soon after its first send."""
 CACHED_S = 600
-"""A shard that was in the cache so recently has not expired there."""
+"""A shard that was in the cache this recently has not expired there."""
 MOVE_MS = 60_000
-"""For so long a move is taken for the reason why a shard is absent."""
+"""For this long, a move counts as the reason why a shard is absent."""
 _CACHED_MAX = 10_000
 
 

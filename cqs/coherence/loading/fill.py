@@ -51,7 +51,7 @@ from cqs.model.sharding.shard import Shard, shard_of
 from cqs.util.failures import Work, report_failure, report_success
 
 HEAD = 2_000
-"""So many ready messages are loaded before a shard serves."""
+"""This many ready messages are loaded before a shard serves."""
 REFILL_S_MAX = 4.0
 """How long one call of `fill_lost` keeps starting fills. A stopping server waits for it."""
 FAILURES_MAX = 3

@@ -34,9 +34,9 @@ from cqs.util.failures import report_progress
 RENEW_S = TOP_UP_LEASE_MS / 3_000
 """A load renews its hold on the shard at least this often."""
 CHOSEN_AT_ONCE = 500
-"""The cache's memory is looked at again after so many messages."""
+"""The cache's memory is looked at again after this many messages."""
 PASSED_MAX = 50_000
-"""A load of a partial shard ends after so many expired or deferred messages, and leaves the rest to a top-up."""
+"""A load of a partial shard ends after this many expired or deferred messages, and leaves the rest to a top-up."""
 
 
 @dataclass(kw_only=True)

@@ -40,9 +40,9 @@ STEP, STEPS_MAX = 20_000, 6
 PASS_MS_MIN, PASS_MS_MAX, PASS_MS_PER_MESSAGE = 1_000, 300_000, 0.2
 PAUSE_S = 0.01
 FAILURES_MAX, RETRY_S = 3, 1.0
-"""After so many failures in quick succession, the top-ups of a shard pause for so long."""
+"""After FAILURES_MAX failures in quick succession, the top-ups of a shard pause for RETRY_S."""
 COUNT_MS = 30_000
-"""For so long a count is left to the node that began it."""
+"""For this long, a count is left to the node that began it."""
 COUNTS_AT_ONCE = 2
 AMENDS_MAX = 500
 _log = structlog.get_logger("cqs.fill")

@@ -32,7 +32,7 @@ from cqs.util.failures import Work
 
 GAP, REACH, STEP = 100, 1_000, 200
 MISSES_MIN = 10
-"""So many bodies are read by receives before a round starts. A few are missing even without a refill."""
+"""This many bodies are read by receives before a round starts. A few are missing even without a refill."""
 PAGE = 2 * READ_AT_ONCE
 """How many bodies are read at once, after the first READ_AT_ONCE of a round were small."""
 ROUNDS_AT_ONCE = 4

@@ -43,7 +43,7 @@ from cqs.util.fair_semaphore import Permit
 __all__ = ["FromStore", "ReadPath"]
 
 DAMAGED_MS = 60_000
-"""After so long, a damaged message that stops its group is read again."""
+"""After this long, a damaged message that stops its group is read again."""
 
 
 @dataclass(eq=False, kw_only=True)

@@ -40,7 +40,7 @@ POLL_S = 5.0
 RETRY_S = 10.0
 """After a mark has failed, sends try no other for this long: each attempt may take a timeout."""
 EMPTY_KEPT_MS = 120_000
-"""For so long, a count that found a shard empty is of use to its refill."""
+"""For this long, a count that found a shard empty is of use to its refill."""
 _log = structlog.get_logger("cqs.activity")
 
 

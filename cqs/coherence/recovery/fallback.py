@@ -83,7 +83,7 @@ OWNER_LEAD_MS = 1_500
 """How far ahead of its clock a node numbers the leases of its own partitions. Clocks may differ by a second. Its
 rivals' numbers can't lag instead, since they must be above those of a cache that was filled a moment ago."""
 LATE_MS = 5_000
-"""A message that a take has held so long, and for half of its visibility timeout, is not delivered."""
+"""A message that a take has held this long, and for half of its visibility timeout, is not delivered."""
 CHOICES_MAX = 3
 """A take chooses again if all that it chose turns out to be taken, deleted or damaged."""
 Held = list[Received]

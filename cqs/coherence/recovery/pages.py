@@ -48,13 +48,13 @@ from cqs.util.failures import report_failure
 KEPT_MAX, KEPT_S = 100_000, 300.0
 """The most messages in all pages, at about 0.3 kB each, and how long an unused page is kept."""
 FRESH_S = 1.0
-"""A page that has messages is used for at least so long before a restart."""
+"""A page that has messages is used for at least this long before a restart."""
 LOW_WATER = 500
 """The page of a backlog is continued when it has fewer messages, so that the read ends before they are gone."""
 BEHIND_WAIT_S = 1.0
 """How long a receive waits for the cursor behind. New messages may be waiting meanwhile."""
 CREDIT_MAX = 5
-"""A shard counts as busy for one empty read for each message that it has had, and for so many at most."""
+"""A shard counts as busy for one empty read for each message that it has had, and for this many at most."""
 OVERLAP_MS = 2_000
 """Reads go over the newest messages again, since those with earlier addresses may still be on their way."""
 END_PAUSE, RESTART_PAUSE = 3, 10
@@ -62,7 +62,7 @@ END_PAUSE, RESTART_PAUSE = 3, 10
 END_PAUSE_S_MAX, RESTART_PAUSE_S_MAX = 1.0, 3.0
 """Their limits. A restart that took longer than its limit is followed by a pause of its own length."""
 SKIPPED_MIN, SKIPPED_MAX, PAUSE_S_PER_SKIPPED = 1_000, 200_000, 0.0001
-"""So many hidden messages also postpone the restart. One read skips SKIPPED_MAX, and the next goes on from there."""
+"""This many hidden messages also postpone the restart. One read skips SKIPPED_MAX, and the next goes on from there."""
 CONTESTED_S = 10.0
 _PAGE_WEIGHT = 5
 _ADDRESS = attrgetter("address")

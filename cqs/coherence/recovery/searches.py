@@ -35,13 +35,13 @@ from cqs.model.sharding.shard import shard_of
 from cqs.util.failures import Work, isolate
 
 CROWD = 16
-"""A node is crowded when so many quiet shards are searched, wait in the line or wait for a fill."""
+"""A node is crowded when this many quiet shards are searched, wait in the line or wait for a fill."""
 AT_ONCE = 2
 """How many shards of the line a crowded node searches at once. Short polls, which can't wait, may search as many."""
 PAUSE_S = 1.0
 """The pause of a crowded node after its searches while fills wait. Otherwise it pauses for as long as they took."""
 ACTIVE_WEIGHT = 10
-"""A receive from a queue that may hold messages counts as so many."""
+"""A receive from a queue that may hold messages counts as this many receives."""
 POLLS_A_SECOND, POLL_S_MAX = 50, 10.0
 """How often the long polls of all shards in the line poll together, and the longest time between two polls of one."""
 _WORK = Work("search", "Quiet queues deliver nothing until the cache is back.", is_urgent=True)

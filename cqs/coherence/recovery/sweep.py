@@ -67,7 +67,7 @@ RECHECK_BATCH = 500
 MISSING_MAX = 100_000
 """Missing messages of a queue that are remembered; the rest are found by the next pass."""
 RETRY_S = 900.0
-"""A failure is reported for so long, unless its queue is swept before."""
+"""A failure is reported for this long, unless its queue is swept before."""
 PAGE_S_MAX = 300.0
 """How long a scan may take for one page, which may lie behind many deleted messages."""
 BACKLOG_MIN = 100

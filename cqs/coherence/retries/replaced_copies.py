@@ -21,7 +21,7 @@ from cqs.util.loops import Loop, Sleep
 
 POLL_S, REST_S = 0.5, 3.0
 ENDED_MS = 15_000
-"""After so long, the earlier attempts of a retry have ended, or their node is known to have gone."""
+"""After this long, the earlier attempts of a retry have ended, or their node is known to have gone."""
 GONE_MS = 30_000
 """For how long after a node has gone, or this one has started, a retry leads to a scan."""
 READ_MAX = 2_000

@@ -72,7 +72,7 @@ class FallbackLeases(Mechanism):
         """Returns a receive number above those of earlier fills, and unlikely to equal another node's. It is above the
         message's `last` one whatever the clocks say, since the store keeps the lease with the highest. The numbers have
         random gaps: a cache that learns one counts on from it, and would give the next to the same message, whose two
-        leases would then pass for one. With `lead_ms`, it is that of a clock so far ahead, and beats a rival's."""
+        leases would then pass for one. With `lead_ms`, it is that of a clock that far ahead, and beats a rival's."""
         chance = rng.getrandbits(_RANDOM_BITS)
         self._number = max(self._number + 1 + chance % _GAP_MAX, first_receive_number(now_ms) + chance)
         number = self._number + first_receive_number(now_ms + lead_ms) - first_receive_number(now_ms)
@@ -209,7 +209,7 @@ class FallbackLeases(Mechanism):
 
 
 def _is_hidden(cached: Entry | None, receive_number: int, until_ms: int) -> bool:
-    """Returns whether the cache hides the message for so long. Another receive's lease does not count, since that
+    """Returns whether the cache hides the message for this long. Another receive's lease does not count, since that
     receive may give it back."""
     if cached is None or cached.state is State.READY or cached.visible_ms < until_ms:
         return False

@@ -40,7 +40,7 @@ class Runner(Protocol):
     """Runs handlers and hooks, in this process or in others. It is used from one event loop."""
 
     async def start(self, on_capacity: Callable[[int], None]) -> None:
-        """Runs the start hooks. A runner that can take only so many attempts at once calls `on_capacity` whenever that
+        """Runs the start hooks. A runner that can take a limited number of attempts calls `on_capacity` whenever that
         number changes."""
 
     async def prepare(self, attempt: Attempt) -> None:

@@ -24,7 +24,7 @@ from functools import partial
 from cqs.consumer.log import log_failure
 
 WAIT_S = 1.0
-"""How long a caller waits for a write. Nobody waits while the database has stored no write for so long."""
+"""How long a caller waits for a write. Nobody waits while the database has stored no write for this long."""
 TICK_S, RETRY_S, BATCH = 0.05, 1.0, 100
 LOG_S, LOGGED_MAX = 10.0, 100
 """The time between two warnings of delayed writes, and the most lost writes that a stopping process logs."""

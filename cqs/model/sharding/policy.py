@@ -30,7 +30,8 @@ GAIN = 0.85
 BURST_MAX = 1_000
 """Messages that a producer may send at any speed before it counts as hot."""
 MEMORY_MS = 86_400_000
-"""For so long a decision without effect is not repeated, and a load that was too slow is not tried on fewer shards."""
+"""For this long, a decision without effect is not repeated, and a load that was too slow is not tried on fewer
+shards."""
 
 
 class Periods(NamedTuple):

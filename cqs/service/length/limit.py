@@ -27,7 +27,7 @@ from cqs.util.failures import Work, report_progress
 SCAN_WAIT_S = 1.0
 """How long after its beginning sends wait for a count in the store. Then they go by what is known so far."""
 REST_S_MIN, REST_PER_SCAN = 1.0, 10
-"""After a count in the store, the next one waits so many seconds, and so many times as long as that one took."""
+"""After a count in the store, the next one waits REST_PER_SCAN times as long as it took, and at least REST_S_MIN."""
 LOG_S = 60
 _WORK = Work("length limit", "Queues may be taken for fuller or emptier than they are.")
 _log = structlog.get_logger("cqs.flow")
@@ -59,7 +59,7 @@ async def admit(engine: Engine, queue: Queue, wanted: int) -> int:
 
 
 def refuse(engine: Engine, queue: Queue, count: int, room: int = 0) -> QueueFull:
-    """Counts and logs that the queue has refused so many messages, and returns the error for them."""
+    """Counts and logs that the queue has refused this many messages, and returns the error for them."""
     assert queue.flow is not None and queue.flow.messages_max is not None
     stats, tally, now_s = engine.metrics.queues.meet(queue), engine.tallies[queue], engine.clock.monotonic_s()
     stats.refused, stats.refused_ms = stats.refused + count, engine.clock.now_ms()

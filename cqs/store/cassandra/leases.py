@@ -48,7 +48,7 @@ MINUTE_MS = 60_000
 LEASE_KEPT_MS = 600_000
 LOOK_BACK_MINUTES = 3
 PRUNE_EVERY = 16
-"""A message's earlier rows in `receives` are deleted once in so many receives."""
+"""A message's earlier rows in `receives` are deleted once in this many receives."""
 RANGE_ROWS_MIN = 16
 RANGES_AT_ONCE = 16
 READS_AT_ONCE = 500

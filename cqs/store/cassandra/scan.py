@@ -37,12 +37,12 @@ from cqs.store.cassandra.tombstones import PER_SAMPLE, choose_sample
 from cqs.store.interface import Stored
 
 PAGE_S = 1.0
-"""After so long, a scan yields the messages that it has. A full page may need a read of every partition, which takes a
-busy Cassandra longer than a receive waits."""
+"""After this long, a scan yields the messages that it has. A full page may need a read of every partition, which takes
+a busy Cassandra longer than a receive waits."""
 RECENT_S = 10.0
 """How long quick scans of a queue rely on each other."""
 QUIET_MESSAGES = 16
-"""A queue with so many new messages may have had a burst, which goes to unusual partitions too."""
+"""A queue with this many new messages may have had a burst, which goes to unusual partitions too."""
 ADVANCE_AFTER, ADVANCE_PAUSE_S, ADVANCES_AT_ONCE, ADVANCE_MESSAGES = 50, 10.0, 4, 200
 """A queue's gaps are advanced after about 50 deletes for each partition, and at most once in 10 s. That scan ends after
 200 messages."""

@@ -224,7 +224,7 @@ CREATE TABLE IF NOT EXISTS news (
   AND default_time_to_live = 7200;
 
 -- Live nodes: a row ends by TTL when its node no longer renews it. Nothing is deleted, so nothing can come back, and
--- gc_grace is short: for so long every read passes a tombstone for each node that has stopped.
+-- gc_grace is short: for that long, every read passes a tombstone for each node that has stopped.
 -- With 'gaps of …' in place of a data centre: ranges that scans skip (cqs/store/cassandra/stored_gaps.py).
 CREATE TABLE IF NOT EXISTS nodes (
     datacenter text,

@@ -1,7 +1,7 @@
 """Estimates where a queue's tombstones lie, so that no read passes the 1,000 at which Cassandra warns.
 
 A read can limit the messages that it returns, but not the tombstones that it passes, and it is not told their number.
-So nodes store a sample of the messages that they delete, and a read ends after so many samples:
+So nodes store a sample of the messages that they delete, and a read ends after this many samples:
 
     samples     ·    ·      ·  ·············································   ·        ·
     reads     ├───────────────────┼────────┼────────┼────────┼────────┼────────────────────►
@@ -32,7 +32,7 @@ from cqs.util.clock import Clock
 SAMPLE_PARTITION = -1
 """The partition of `receives` that holds the samples."""
 PER_SAMPLE = 10
-"""A sample stands for so many tombstones in each partition."""
+"""A sample stands for this many tombstones in each partition."""
 PER_READ = 400
 """How many tombstones of a partition one read may pass. The rest up to 1,000 is for the error of the sample, and for
 the bursts in which a partition gets its messages (`ids.PARTITION_MESSAGES`)."""
@@ -81,8 +81,8 @@ class Tombstones:
         self._pages.pop(storage_id, None)
 
     async def find_end(self, storage_id: int, start_at: int, tombstones: int = PER_READ) -> int:
-        """Returns the value of the time column `at` at which a read from `start_at` has passed about so many tombstones
-        of a partition; END_AT if there are fewer. Raises StoreUnavailable."""
+        """Returns the value of the time column `at` at which a read from `start_at` has passed about this many
+        tombstones of a partition; END_AT if there are fewer. Raises StoreUnavailable."""
         count = tombstones // PER_SAMPLE
         for page in self._pages.get(storage_id, ()):
             if end_at := page.find(start_at, count):

@@ -12,7 +12,7 @@ from cqs.store import rows
 from cqs.store.interface import Stored
 
 PAGE = 1_000
-"""The number of entries in one read of a scan. A receive that needs bodies waits for at most so many."""
+"""The number of entries in one read of a scan. A receive that needs bodies waits for at most this many."""
 _COLUMNS = "id, tail, sequence, sent_ms, visible_ms, grp"
 _WITHOUT_LEASES = f"SELECT {_COLUMNS}, NULL FROM messages"
 _WITH_LEASES = (

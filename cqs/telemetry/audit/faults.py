@@ -60,7 +60,7 @@ WRITE_MS = 2_000
 REPLICATION_MS = 5_000
 """The time within which the nodes of a connected data centre know of a write."""
 CATCH_UP_MS = 20_000
-"""A partition has effects for so long before and after it is seen."""
+"""A partition has effects for this long before and after it is seen."""
 MISSING_MS = 3_600_000
 """How long after a partition a delete may still be missing."""
 JOIN_MS, JOIN_OLD_MS = 15_000, 3_600_000

@@ -1,4 +1,4 @@
-"""Keeps the counters of queues. To bound the number of series, only so many queues get a place, which means counters of
+"""Keeps the counters of queues. To bound the number of series, only some queues get a place, which means counters of
 their own. All others are counted together as `_other`.
 
     an event, or seen with messages ──► own place, if one is free or spare ──► spare after IDLE_KEPT_MS with neither

@@ -10,7 +10,7 @@ BEHIND = [MANY + 1, MANY + 2, MANY + 3]
 
 
 class StaleRules:
-    """Not for the scripts in this process, which take minutes for so many."""
+    """Not for the scripts in this process, which take minutes for MANY messages."""
 
     @pytest.fixture(params=[None, "a"])
     def group(self, request: pytest.FixtureRequest) -> str | None:

@@ -49,7 +49,7 @@ class Traffic:
         self.passed: list[int] = []
 
     async def step(self, waiting: int = 0) -> list[int]:
-        """Runs for 64 seconds. Leaves so many messages of each burst, and returns their addresses."""
+        """Runs for 64 seconds. Leaves this many messages of each burst, and returns their addresses."""
         left = []
         for _ in range(TURNS_PER_STEP):
             await self._store.append(self._queue, messages := self._make.messages(BURST))

@@ -54,7 +54,7 @@ def addresses(messages: dict[int, list[int]]) -> list[int]:
 
 
 def delay(read, clock, read_s):
-    """Returns a `read` in which each page of a row takes so long."""
+    """Returns a `read` in which each page of a row takes this long."""
 
     async def read_slowly(statement, *rest):
         if statement is cql.SCAN_MESSAGES:

@@ -37,7 +37,7 @@ async def bench(server: RedisServer, clock: ManualClock, request: pytest.Fixture
 
 
 async def pass_timeouts(server: RedisServer, count: float) -> None:
-    """Lets the calls be written, and then runs the checks of so many timeouts."""
+    """Lets the calls be written, and then runs the checks of this many timeouts."""
     for _ in range(20):
         await asyncio.sleep(0)
     for _ in range(round(count * CHECKS_PER_TIMEOUT)):

@@ -51,7 +51,7 @@ async def test_names_of_all_that_was_made_are_durable(
 
 
 def of_length(folder: Path, length: int) -> Path:
-    """A path of so many bytes below the folder."""
+    """A path of this many bytes below the folder."""
     while length - len(str(folder)) > 201:
         folder /= "x" * 199
     return folder / ("x" * (length - len(str(folder)) - 1))

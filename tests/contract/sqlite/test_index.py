@@ -19,7 +19,7 @@ def count_bytes_read():
 
 
 async def measure_small_queues(home, make, backlog, *, is_older):
-    """The bytes that each kind of work on small queues reads, beside a backlog of so many messages of 1 kB."""
+    """The bytes that each kind of work on small queues reads, beside a backlog of this many messages of 1 kB."""
     store = await home.open()
     deep, small, empty, dropped = [await store.create(make.queue(name)) for name in "abcd"]
     await store.append(deep, [make.message("x" * 1_000) for _ in range(backlog)])

@@ -28,7 +28,7 @@ ATTRIBUTES = {
 
 
 def take(sqs, url, count):
-    """The bodies in a queue that has exactly so many messages."""
+    """The bodies in a queue that has exactly this many messages."""
     assert counts(sqs, url) == (count, 0, 0)
     return bodies(receive_all(sqs, url, count))
 

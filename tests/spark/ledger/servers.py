@@ -44,7 +44,7 @@ class Servers:
         return (time.time() + (int(self._offset_file.read_text()) if self._offset_file.exists() else 0)) * 1_000
 
     def set_clock(self, offset_s: int) -> None:
-        """Sets the servers' clock so far from the right time. After the first call, they have to be started again."""
+        """Sets the servers' clock this far from the right time. After the first call, they have to be started again."""
         (new := self._offset_file.with_suffix(".new")).write_text(f"{offset_s:+}")
         new.replace(self._offset_file)
         paths = filter(None, (str(Path(__file__).with_name("stepped_clock")), os.environ.get("PYTHONPATH")))

@@ -24,7 +24,7 @@ pytestmark = pytest.mark.extended
 MARGIN_MS = 3_000
 WAITING = 30
 ROUND_S = 0.1
-"""The pause between rounds of load. Without it, a slow audit would have so much more to read."""
+"""The pause between rounds of load. Without it, a slow audit would have much more to read."""
 
 
 @pytest.fixture

@@ -7,7 +7,7 @@ from deploy.cluster.ports import free_ports
 from tests.sdk.toolchains import ROOT
 
 COUNT = 600
-"""Two random choices of so many ports would share about fifteen."""
+"""Two random choices of this many ports would share about fifteen."""
 
 
 def test_no_port_is_given_twice_in_one_process_or_in_two():

@@ -82,7 +82,7 @@ async def start_nodes(names):
 
 
 async def run_workers(town, names, duration_ms, early_ms=0, meanwhile=None):
-    """Runs the workers of these nodes for so long, without heartbeats. Returns the times at which each server was
+    """Runs the workers of these nodes for this long, without heartbeats. Returns the times at which each server was
     polled. `early_ms`: by how much their timers fire early. `meanwhile` is awaited when they all sleep first."""
     clock, timers, polls = town.clock, {}, {name: [] for name in town.servers}
     end_ms = clock.now_ms() + duration_ms

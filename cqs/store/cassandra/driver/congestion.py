@@ -24,7 +24,7 @@ LAG_RATE = 1_000
 """How much the smallest window grows for each second of the event loop's lag."""
 PERIOD_S = 60.0
 SENDS_PER_UNIT, NEAR_S = 2, 0.01
-"""So many sends in a batch take as much of the window as one request, while the latency is at most that."""
+"""SENDS_PER_UNIT sends in a batch take as much of the window as one request, while the latency is at most NEAR_S."""
 SMOOTHING = 1 / 16
 
 
@@ -67,9 +67,9 @@ class CongestionWindow:
             self.size = max(self.size, self._floor)
 
     def weigh_sends(self, count: int) -> int:
-        """Returns how much of the window so many sends take. If a batch counted as one request, a flood would only fill
-        its batches, and leave as little of the CPU to consumers as before. A distant or slow ring needs more sends in
-        flight for the same rate, so there each counts less."""
+        """Returns how much of the window this many sends take. If a batch counted as one request, a flood would only
+        fill its batches, and leave as little of the CPU to consumers as before. A distant or slow ring needs more sends
+        in flight for the same rate, so there each counts less."""
         return int(count / SENDS_PER_UNIT / max(1, self._mean_latency_s / NEAR_S))
 
     def grow(self, weight: int) -> None:

@@ -11,7 +11,7 @@ from cassandra.policies import ConstantSpeculativeExecutionPolicy, SpeculativeEx
 
 HEDGE_S = 0.5
 MARGIN = 3
-"""The delay is at least so many times the latency."""
+"""The delay is at least this many times the latency."""
 SAMPLES = 4
 
 

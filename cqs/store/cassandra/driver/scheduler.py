@@ -36,14 +36,14 @@ from cqs.store.cassandra.driver.congestion import WINDOW_MIN, CongestionWindow
 from cqs.util.duty_cycle import DutyCycle
 
 UNIT_BYTES = 64 << 10
-"""So many bytes weigh as much as one more request. The largest window is then within a connection's limit,
+"""This many bytes weigh as much as one more request. The largest window is then within a connection's limit,
 `streams.UNANSWERED_BYTES_MAX`."""
 BEHIND_S = 3.0
 """New work is refused while earlier work has waited this long."""
 YIELD_S = 1.0
 """The line of deletes is late while its next request has waited this long."""
 PAUSE_S = 1.5
-"""A ring that answers nothing for so long has paused, and is not merely slow."""
+"""A ring that answers nothing for this long has paused, and is not merely slow."""
 WAITERS_MAX = 4_000
 """The most requests that wait in one line."""
 _BEHIND = "Cassandra is behind with its work. Nothing was written."
@@ -74,7 +74,7 @@ _RANKS = {
 
 
 def weigh_bytes(size: int) -> int:
-    """Returns how much of the window a request takes that carries so many bytes."""
+    """Returns how much of the window a request takes that carries this many bytes."""
     return 1 + size // UNIT_BYTES
 
 

@@ -44,7 +44,7 @@ from cassandra.protocol import (
 
 REPLACE_S = 5.0
 STREAMS_MAX = 24_000
-"""A connection with so many unanswered requests is closed. At 32,767 the driver would block the event loop."""
+"""A connection with this many unanswered requests is closed. At 32,767 the driver would block the event loop."""
 UNANSWERED_BYTES_MAX = 10 << 20
 """The unanswered bytes at which a connection takes no more large requests. Cassandra stops reading from an address
 whose requests hold a fortieth of its heap: 12.8 MiB of 512."""

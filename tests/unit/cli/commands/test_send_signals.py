@@ -40,7 +40,7 @@ async def test_lines_of_an_open_pipe_are_sent_without_waiting_for_more(shell: Sh
 
 
 def send_interrupted(source, signals: int) -> list[str]:
-    """Returns the bodies that were sent, if the first call gets so many signals."""
+    """Returns the bodies that were sent, if the first call gets this many signals."""
     bodies = []
 
     def call(action, **members):

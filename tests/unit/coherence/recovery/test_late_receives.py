@@ -12,7 +12,7 @@ VISIBILITY_MS = 20_000
 
 
 async def hold_receive(took_ms, *servers):
-    """Node a takes a message from a marked shard, and its check with the store takes so long."""
+    """Node a takes a message from a marked shard, and its check with the store takes this long."""
     town = Town(*servers)
     a, b = await town.node("a"), await town.node("b")
     queue = await a.create("orders", visibility_ms=VISIBILITY_MS)

@@ -49,7 +49,7 @@ async def one_that_was_never_put() -> tuple[Town, Bench, Queue]:
 
 
 async def run_for(town: Town, bench: Bench, work: Awaitable[None], span_ms: int) -> None:
-    """Runs a loop of the sweep for so long, while all nodes beat and finish their background work."""
+    """Runs a loop of the sweep for this long, while all nodes beat and finish their background work."""
     end_ms = town.clock.now_ms() + span_ms
 
     async def pause(ms: int) -> None:

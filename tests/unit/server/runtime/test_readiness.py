@@ -59,7 +59,7 @@ class Place:
         }
 
     async def check(self, **problems: str) -> list[tuple[str, str]]:
-        self.clock.advance_ms(5_000)  # The store's clock is read only so often.
+        self.clock.advance_ms(5_000)  # The store's clock is read only at intervals.
         """Returns what a check logs, with these Redis servers and their problems."""
         self.problems = {name: [text] for name, text in problems.items()}
         with capture_logs() as logs:

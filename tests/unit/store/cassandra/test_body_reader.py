@@ -17,7 +17,7 @@ QUERIES = measure_share(Line.READS, WINDOW_MAX, QUERY_WEIGHT)
 
 
 def start(window_size=WINDOW_MAX):
-    """Returns a node, and what starts to read so many messages of a queue from it."""
+    """Returns a node, and what starts to read this many messages of a queue from it."""
     node = SlowNode(window_size)
     reader = BodyReader(node, lambda: node.now_s)
 

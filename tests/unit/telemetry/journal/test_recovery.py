@@ -75,7 +75,7 @@ def test_a_folder_is_listed_only_when_a_spool_has_newly_died(folder: Path, monke
 
 
 def recover_until_killed(folder: Path, calls: int) -> bool:
-    """Recovers in a child, which gets SIGKILL after so many calls that change a file. Returns whether it did."""
+    """Recovers in a child, which gets SIGKILL after this many calls that change a file. Returns whether it did."""
     if pid := os.fork():
         return os.WIFSIGNALED(os.waitpid(pid, 0)[1])
     made, changes = count(), {"open", "write", "pwrite", "truncate", "rename", "unlink"}
