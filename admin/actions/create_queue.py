@@ -16,7 +16,7 @@ from ..forms.parse import Form
 from ..forms.problems import Problems, blame
 from ..forms.queue import check_settings, may_own, only_changes, read_settings, read_tags
 
-_NAME_RULE = "A name has 1 to 80 letters, digits, hyphens and underscores. Only that of a FIFO queue ends in .fifo."
+_NAME_RULE = "A name has 1 to 80 letters, digits, hyphens and underscores. Only a FIFO queue's name ends in .fifo."
 
 
 async def act(context: RequestContext, form: Form) -> ActionResult:

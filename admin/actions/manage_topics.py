@@ -141,7 +141,7 @@ async def unsubscribe(context: RequestContext, form: Form) -> ActionResult:
     keeps its attributes."""
     topic, subscription = await _find_subscription(context, "Unsubscribe")
     if not form.is_on("is_giving_up") and await count_undelivered(context, topic, subscription) != 0:
-        text = "Copies wait for this subscriber. Let it take them first, or tick the box to give them up."
+        text = "Copies wait for this subscriber. Have them delivered first, or tick the box to give them up."
         raise BadInput(text, "is_giving_up")
     await subscriptions.unsubscribe(context.console.engine, topic, subscription.id)
     text = f"The {_name_kind(subscription)} was unsubscribed."
@@ -216,7 +216,7 @@ def _read_subscriber(context: RequestContext, topic: Topic, text: str) -> tuple[
     if is_masked(text):
         raise BadInput("Type the URL's password in place of the asterisks.")
     if "@" in text and not separator:
-        raise BadInput("A webhook's URL begins with http:// or https://. For an address, use `cqs topic subscribe`.")
+        raise BadInput("A webhook's URL begins with http:// or https://. For e-mail, use `cqs topic subscribe`.")
     return (text, scheme) if separator else (_build_arn(context, topic, text), SQS)
 
 

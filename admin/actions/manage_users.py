@@ -79,7 +79,7 @@ async def set_policy(context: RequestContext, form: Form) -> ActionResult:
     with blame("policy"):
         policy = extend(document, names)
     if policy and form.is_on("full_access"):
-        raise BadInput("For full access, empty all fields. Otherwise clear the box.", "full_access")
+        raise BadInput("For full access, empty all fields. For limited access, clear the box.", "full_access")
     if not (policy or form.is_on("full_access")):
         if not user.policy:
             raise BadInput("Enter what the user may do.", "policy")

@@ -36,7 +36,7 @@ async def act(context: RequestContext, form: Form) -> ActionResult | web.StreamR
         with problems.check("target"):
             target = find_target(context, queue, name)
         with problems.check("rate"):
-            rate = form.number("rate", "Messages per second", 0, limits.MOVE_RATE_MAX, 0)
+            rate = form.number("rate", "Messages per second", 1, limits.MOVE_RATE_MAX, 0)
     if form.has("preview"):
         return redirect(context.links.queue(queue, "redrive", target=name, rate=rate or "", **asked.write()))
     notes = describe_pauses(

@@ -78,7 +78,7 @@ async def _describe_outcome(
     changed = len(set(wanted) - untouched - waiting)
     told = [f"{counted(changed, 'message')} {_PAST[what]}."] if changed or not waiting else []
     if began := len(waiting - untouched):
-        told.append(f"{counted(began, 'message')} left flight, and will be visible after the queue's back-off.")
+        told.append(f"{counted(began, 'message')} will become visible after the queue's back-off.")
     if already := len(waiting & untouched):
         told.append(f"{counted(already, 'message was', 'messages were')} not changed, since a back-off has begun.")
     if gone := len(untouched - waiting):

@@ -108,10 +108,12 @@ def _list_idle(form: Form, *, is_fifo: bool) -> dict[str, str]:
     if not form.word("dead_letter"):
         idle["receive_count_max"] = "Maximum receives needs a dead-letter queue. Name one, or empty this field."
     if form.word("redrive_allow") != RedrivePermission.BY_QUEUE:
-        idle["allowed_sources"] = "This list counts only with “Only these queues”. Choose that, or empty this field."
+        idle["allowed_sources"] = "This list applies only with “Only these queues”. Choose that, or empty this field."
     if form.word("encryption") != "kms":
-        idle["kms_key_id"] = "A key id counts only if the kind is “A KMS key”. Choose that, or empty this field."
-        idle["kms_reuse_s"] = "A reuse period counts only if the kind is “A KMS key”. Choose that, or empty this field."
+        idle["kms_key_id"] = "A key id applies only if the kind is “A KMS key”. Choose that, or empty this field."
+        idle["kms_reuse_s"] = (
+            "A reuse period applies only if the kind is “A KMS key”. Choose that, or empty this field."
+        )
     return idle
 
 

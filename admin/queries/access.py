@@ -56,7 +56,7 @@ async def judge_call(
         return Verdict("good", f"Yes. {answer.reason}") if answer.allowed else Verdict("danger", f"No. {answer.reason}")
     if not answer.allowed:
         return Verdict("danger", f"No, for an operator without a policy of its own. {answer.reason}")
-    rest = f"Only an administrator of {account} can test those." if name else "Enter a user to test those too."
+    rest = f"Only an administrator of {account} can test the user." if name else "Enter a user for a full answer."
     return Verdict(
         "flight",
         f"That depends on the user. The queue admits this call, but the user must exist, and its role and its own "

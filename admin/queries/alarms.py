@@ -167,7 +167,7 @@ def _stalls_and_losses(context: RequestContext, is_wanted: Callable[[QueueName],
             yield Alarm(DANGER, -1e15, text, context.links.queue(queue), "Look")
     for name, stalled_s in engine.metrics.unserved.measure_stalls(engine.clock.monotonic_s()).items():
         if is_wanted(name) and (queue := engine.registry.get(name)):
-            text = f"for {duration(round(stalled_s * 1_000))} its receives{here} have got nothing"
+            text = f"for {duration(round(stalled_s * 1_000))} its receives{here} have returned no message"
             text = f"{queue.name} is stalled: {text}, although it holds messages that could be delivered."
             yield Alarm(DANGER, -1e16, text, context.links.queue(queue), "Look")
     for uid, loss in context.console.recent_events.list_losses().items():
@@ -287,7 +287,8 @@ def find_cluster_alarms(context: RequestContext, all_nodes: Sequence[LocatedNode
     troubled = int(metrics.watched().get(CACHE_TROUBLE, 0))
     if troubled and not any(one.startswith(NO_REDIS) for one in context.console.about.troubles()):
         whose = counted(troubled, "cache server is", "cache servers are")
-        yield Alarm(DANGER, -1e17, f"{whose} unhealthy: the store answers for their queues, more slowly.", path, "See")
+        text = f"{whose} unhealthy: the affected queues are served from the store, which is slower."
+        yield Alarm(DANGER, -1e17, text, path, "See")
     report = metrics.store_report()
     yield from _host_alarms(report.hosts, path)
     if report.repair and (level := report.repair.assess(context.now_ms)) is not Level.OK:

@@ -73,7 +73,7 @@ class Layout(msgspec.Struct, frozen=True, kw_only=True):
     """The autoscaler's latest decisions, oldest first."""
 
     def resize(self, writable: int, now_ms: int) -> Layout:
-        """Returns the layout in which this many shards take sends, and higher ones drain. Relocations to a shard end."""
+        """Returns the layout in which this many shards take sends; higher shards drain. Relocations to a shard end."""
         if writable == self.writable:
             return self
         readable, extent = max(self.readable, writable), max(self.extent, writable)

@@ -132,7 +132,8 @@ async def test_a_move_is_stopped(desk: Desk, dead: Queue) -> None:
     ("fields", "told"),
     [
         ({"which": "chosen"}, "Choose 1 to 100 messages."),
-        ({"which": "all", "rate": "501"}, "Messages per second: a whole number from 0 to 500"),
+        ({"which": "all", "rate": "501"}, "Messages per second: a whole number from 1 to 500"),
+        ({"which": "all", "rate": "0"}, "Messages per second: a whole number from 1 to 500"),
         ({"which": "all", "target": "nowhere"}, "Redrive to: there is no such queue."),
         ({"which": "all", "target": "dead"}, "Redrive to: that is the queue itself."),
         ({"which": "all", "target": "a b"}, "is not a valid queue name"),

@@ -52,7 +52,7 @@ async def test_a_message_that_backs_off_is_not_called_visible(desk):
     first, again = [(await desk.post(f"{ORDERS}/messages/chosen", do="reveal", chosen=address)).words for _ in range(2)]
     hidden = (await desk.post(f"{ORDERS}/messages/chosen", {"do": "hide", "for": "1 h"}, chosen=address)).words
 
-    assert "1 message left flight, and will be visible after the queue's back-off." in first
+    assert "1 message will become visible after the queue's back-off." in first
     assert all("1 message was not changed, since a back-off has begun." in words for words in (again, hidden))
     assert "made visible" not in first + again
     assert "when its back-off ends" in (await desk.get(path)).words

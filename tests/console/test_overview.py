@@ -210,7 +210,7 @@ async def test_what_the_node_stands_on_is_told_when_it_is_in_trouble() -> None:
     of_one = await words(desk)
     await desk.client.close()
 
-    assert "2 cache servers are unhealthy: the store answers for their queues, more slowly." in told
+    assert "2 cache servers are unhealthy: the affected queues are served from the store, which is slower." in told
     assert "Node api-2 can't reach 10.0.0.2:6379, 10.0.0.3:6379." in told
     assert "Store and cache unhealthy Nodes 2" in told
     assert "1 cache server is unhealthy" in of_one

@@ -20,7 +20,10 @@ async def test_stall_is_shown_until_the_queue_delivers(desk: Desk) -> None:
     make_takes_empty(desk.bench)
     await ask(desk.bench, queue, rounds=5)
 
-    assert await find_pages(desk, "orders is stalled: for 40 s its receives have got nothing") == ["overview", "orders"]
+    assert await find_pages(desk, "orders is stalled: for 40 s its receives have returned no message") == [
+        "overview",
+        "orders",
+    ]
     del desk.bench.cache.take
     await desk.bench.receive(queue)
     assert await find_pages(desk, "is stalled") == []

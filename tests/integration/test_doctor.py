@@ -234,9 +234,9 @@ def test_redis_with_one_fault(
     [
         (["--requirepass", PASSWORD], "redis://:wrong@", "correct it in redis://"),
         (["--requirepass", PASSWORD], "redis://", "write redis://:password@host"),
-        ([], f"redis://:{PASSWORD}@", "set requirepass there"),
+        ([], f"redis://:{PASSWORD}@", "set requirepass on that server"),
         (["--user", "default", "on", "nopass", "~*", "&*", "+@all", "-@scripting"], "redis://", "ACL SETUSER"),
-        (["--rename-command", "ZADD", ""], "redis://", "undo what makes it refuse"),
+        (["--rename-command", "ZADD", ""], "redis://", "find out why it refuses"),
     ],
 )
 async def test_each_refusal_of_a_real_redis_has_its_own_advice(options: list[str], start: str, to_do: str) -> None:

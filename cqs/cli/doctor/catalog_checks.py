@@ -22,7 +22,7 @@ from cqs.util.finding import Finding, ok, warning
 
 NAMED_MAX = 10
 _TO_ALLOW = {
-    Mode.SIGNED: "a Deny in a queue's policy holds, and only auth = enforced delivers to another account",
+    Mode.SIGNED: "look for a Deny in the queue's policy; a queue of another account needs auth = enforced",
     Mode.ENFORCED: f"let the queue's policy allow SendMessage to {SERVICE}, for this topic and its account",
 }
 
@@ -81,7 +81,7 @@ def check_policies(stored: Catalogued, mode: Mode, home: str) -> Iterator[Findin
         for text in check_user_policy(user.policy, user.account, accounts) + check_role(user.role, user.policy):
             yield warning(f"user {user.name}", text, "correct it with `cqs user policy`, or in the users file")
     if mode is Mode.OPEN and (restricted := [user.name for user in users if user.policy]):
-        text = f'with auth = "open", no policy of a user holds, such as that of {restricted[0]}'
+        text = f'with auth = "open", user policies have no effect, such as the policy of {restricted[0]}'
         yield warning("policies", text, 'set auth = "signed"')
 
     principals = accounts | {user.arn for user in users}
@@ -91,7 +91,7 @@ def check_policies(stored: Catalogued, mode: Mode, home: str) -> Iterator[Findin
         for text in check_resource_policy(policy, arn, principals):
             yield warning(f"{kind} {arn}", text, "correct its attribute Policy")
     if mode is Mode.OPEN and (denying := [arn for _, arn, policy in resources if _has_deny(policy)]):
-        text = f'with auth = "open", no Deny of a queue or topic holds, such as that of {denying[0]}'
+        text = f'with auth = "open", a Deny in a queue or topic policy has no effect, as on {denying[0]}'
         yield warning("policies", text, 'set auth = "signed"')
 
 
@@ -112,7 +112,9 @@ def check_subscriptions(stored: Catalogued, mode: Mode, now_ms: int) -> Iterator
             for arn in dict.fromkeys(one.queue_arns):
                 if problem := find_problem(mode, topic, queues.get(name_of_arn(arn)), now_ms):
                     to_do = "create the queue" if problem == MISSING else _TO_ALLOW[mode]
-                    yield warning(f"topic {topic.arn}", f"{named[arn]} {problem}", f"{to_do}; then `cqs topic redrive`")
+                    yield warning(
+                        f"topic {topic.arn}", f"{named[arn]} {problem}", f"{to_do}; then run `cqs topic redrive`"
+                    )
 
 
 def check_webhooks(stored: Catalogued, mode: Mode, hosts: AllowedHosts, now_ms: int) -> Iterator[Finding]:
@@ -127,12 +129,12 @@ def check_webhooks(stored: Catalogued, mode: Mode, hosts: AllowedHosts, now_ms: 
         elif one.is_cancelled:
             continue
         elif one.is_pending:
-            to_do = "let the receiver visit the SubscribeURL; `cqs topic subscribe` asks it again"
+            to_do = "let the receiver visit the SubscribeURL; `cqs topic subscribe` sends the request again"
         else:
-            to_do = "repair the receiver; then `cqs topic redrive`"
+            to_do = "repair the receiver; then run `cqs topic redrive`"
         try:
             urls.check_host(hosts, one)
         except AccessDenied:
-            problem, to_do = "has a host that the server may not call", "add it to the setting webhook_hosts"
+            problem, to_do = "has a host that the server may not call", "add the host to the setting webhook_hosts"
         if problem:
             yield warning(f"topic {topic.arn}", f"the webhook {one.label} {problem}", to_do)

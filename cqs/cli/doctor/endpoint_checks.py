@@ -49,7 +49,7 @@ class _Trial:
             refusal = self._explain("creating a queue", failure)
             return [refusal, *(self._probe_body_limit(unused) if failure.code else ())]
         if not isinstance(url, str):
-            return [error(self._part, "what answers there is no queue server", "check the URL")]
+            return [error(self._part, "whatever answers there is not a queue server", "check the URL")]
         found = self._check_queue_url(url)
         try:
             found.append(self._pass_message(url, "a small message", "cqs doctor"))
@@ -92,7 +92,7 @@ class _Trial:
         if _parse_origin(url) == _parse_origin(self._client.endpoint):
             return []
         text = f"queue URLs begin with {url.rsplit('/', 2)[0]}, and some SDKs send their calls there"
-        return [warning(self._part, text, f"unless that is meant, set public_url, or {_PASS_HOST}")]
+        return [warning(self._part, text, f"unless that is intended, set public_url, or {_PASS_HOST}")]
 
     def _pass_message(self, url: str, what: str, body: str) -> Finding:
         step = "sending"
@@ -138,7 +138,7 @@ class _Trial:
         except CallFailed as failure:
             return self._explain(f"after {time.monotonic() - began_s:.0f} s, {what}", failure, _WAIT_LONGER)
         if messages or time.monotonic() - began_s < POLL_S - 1:
-            text = f"{what} ended early, as it does for another run's message or when a server stops"
+            text = f"{what} ended early; another run's message may have arrived, or a server may have stopped"
             return warning(self._part, text, "try again in a minute")
         return ok(self._part, f"{what} was answered")
 
@@ -173,7 +173,7 @@ class _Trial:
         elif _is_denied(failure):
             to_do = f"the key needs sqs:CreateQueue, SendMessage, ReceiveMessage and DeleteMessage on {self._stem}*"
             if not self._has_prefix:
-                to_do += "; if it has them on other names, such as jobs*, give --queue-prefix jobs"
+                to_do += "; if it has these permissions only on other names, such as jobs*, give --queue-prefix jobs"
         return error(self._part, f"{step} failed: {reason}", to_do)
 
 

@@ -79,5 +79,5 @@ async def examine(loaded: Loaded[Config], clock: Clock) -> list[Finding]:
         findings += servers
         if unread and config.backends.cassandra and all(one.level is not Level.ERROR for one in servers):
             problem = f"queues, topics and users could not be checked: {unread}"
-            findings.append(warning("store", problem, "remove that cause, and run cqs doctor again"))
+            findings.append(warning("store", problem, "fix that problem, and run cqs doctor again"))
     return findings

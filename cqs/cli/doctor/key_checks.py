@@ -49,9 +49,11 @@ def _check_data_dir(loaded: Loaded[Config]) -> Iterator[Finding]:
     keys = [b64encode(key) for key in find_master_keys(loaded.config)]
     for path in sorted(folder.glob("*")):
         if _holds_any(path, keys) and path.resolve().is_relative_to(folder.resolve()):
-            problem = f"{path} holds it beside the encrypted messages, so whoever gets that disk can read them"
+            problem = f"{path} holds the key beside the encrypted messages, so whoever gets that disk can read them"
             if in_use and path.resolve() == in_use.resolve():
-                yield warning("master_key", problem, "move the file to another disk, and name it by master_key_file")
+                yield warning(
+                    "master_key", problem, "move the file to another disk, and set master_key_file to its path"
+                )
             else:
                 yield error("master_key", problem, "move this copy to another disk")
 

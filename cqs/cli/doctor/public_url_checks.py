@@ -30,7 +30,7 @@ def check_public_url(url: str, *, is_running: bool) -> Finding:
     if "reason" in state:
         return warning(part, f"it leads to a server that takes no calls: {state['reason']}", try_it)
     make_finding = error if is_running else warning
-    return make_finding(part, f"it answers {status}, as a load balancer does that reaches no server", CHECK_BALANCER)
+    return make_finding(part, f"it answers {status}, like a load balancer that reaches no server", CHECK_BALANCER)
 
 
 def _ask_accepting(url: str) -> tuple[int, dict[str, Any]]:

@@ -105,10 +105,10 @@ def _choose_servers(wanted: Backends, stored: ServerList | None) -> tuple[list[A
 _TO_DO = (
     (replies.WRONG_LOGIN, "correct it in redis://[user:password@]host"),
     (replies.NO_LOGIN, "write redis://:password@host"),
-    (replies.NEEDLESS_LOGIN, "set requirepass there, or leave it out here"),
+    (replies.NEEDLESS_LOGIN, "set requirepass on that server, or remove the password from its address"),
     (replies.PROTECTED, "set a password there (requirepass), or `protected-mode no` if only trusted hosts reach it"),
     (replies.TOO_LITTLE, _ALLOW),
-    (FAILS, f"undo what makes it refuse; if that is a permission, {_ALLOW}"),
+    (FAILS, f"find out why it refuses; if a permission is missing, {_ALLOW}"),
 )
 
 
@@ -155,9 +155,12 @@ def _health(part: str, found: ProbeResult, budget_bytes: int) -> list[Finding]:
 
 def _persistence(part: str, found: ProbeResult) -> Iterator[Finding]:
     if found.save_points:
-        yield warning(part, f'it saves to disk (save "{found.save_points}")', 'CONFIG SET save "", and in redis.conf')
+        to_do = 'run CONFIG SET save "", and set the same in redis.conf'
+        yield warning(part, f'it saves to disk (save "{found.save_points}")', to_do)
     if has_append_only_file(found.info):
-        yield warning(part, "it writes an append-only file", "CONFIG SET appendonly no, and in redis.conf")
+        yield warning(
+            part, "it writes an append-only file", "run CONFIG SET appendonly no, and set the same in redis.conf"
+        )
 
 
 def _memory(part: str, info: Mapping[str, str], budget_bytes: int) -> Iterator[Finding]:
@@ -167,7 +170,7 @@ def _memory(part: str, info: Mapping[str, str], budget_bytes: int) -> Iterator[F
     if room and limit_contents(info, budget_bytes) > room * ENTRY_SHARE:
         yield warning(
             part,
-            f"redis_memory is {show_size(budget_bytes)} and it has {room / 1e6:.0f} MB in all",
+            f"redis_memory is {show_size(budget_bytes)}, but the server has only {room / 1e6:.0f} MB in all",
             f"lower redis_memory to {room * CONTENT_SHARE / 1e6:.0f}MB, or set maxmemory there",
         )
     if limit and _used(info) > limit * ENTRY_SHARE:

@@ -44,7 +44,11 @@ async def check_cassandra(options: Options, clock: Clock) -> list[Finding]:
             return [error(part, failure.__cause__.reason, failure.__cause__.remedy)]
         to_do = "start it, or correct its address and port (cassandra, cassandra_port)"
         return [
-            error(part, reason, to_do if "refused" in reason else f"{to_do}, or whether it has TLS (cassandra_tls)")
+            error(
+                part,
+                reason,
+                to_do if "refused" in reason else f"{to_do}; also check whether it uses TLS (cassandra_tls)",
+            )
         ]
     repairs = [assess_repair(found.repair, options, clock.now_ms())] if found.repair else []
     _, unresolved = await resolve_hosts(options)
@@ -205,7 +209,7 @@ def _datacenter(part: str, options: Options, found: ProbeResult) -> Iterator[Fin
         yield warning(
             part,
             f"there are several data centres ({', '.join(known)}) and cassandra_datacenter names none",
-            "set it to the one that this node is in, so that its calls never go to another data centre",
+            "set cassandra_datacenter to this node's data centre, so that its calls never go to another one",
         )
 
 
@@ -268,11 +272,11 @@ def _copies(part: str, count: int, nodes: int, known: Sequence[NodeProbe]) -> It
         there = counted(nodes, "node")
         yield error(
             part,
-            f"{wanted} wanted and there {plural(nodes, 'is', 'are')} {there}",
+            f"{wanted} wanted, but there {plural(nodes, 'is', 'are')} {there}",
             "add nodes, or lower the keyspace's replication factor",
         )
     if count < COPIES:
-        lost = "a lost node loses messages" if count == 1 else "a lost node stops all writes"
+        lost = "losing a node loses messages" if count == 1 else "losing a node stops all writes"
         yield warning(
             part,
             f"{counted(count, 'copy', 'copies')}: {lost}",

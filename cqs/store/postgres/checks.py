@@ -122,7 +122,7 @@ async def _check_primary(
 ) -> list[Finding]:
     for pid, table, mode in await connection.query(_LOCKS, name):  # First, since the other queries may wait for it.
         told = f"process {pid} holds or awaits {mode} on {name}.{table}, which stops all writes to it"
-        return [error(part, told, "wait for it, or end it by pg_terminate_backend")]
+        return [error(part, told, "wait for that process, or end it with pg_terminate_backend")]
     has_tables = await schema.has_tables(connection, name)
     (facts,) = await connection.query(_FACTS, name)
     wrong = [*check_clock(part, facts["now"].timestamp() * 1_000 - clock.now_ms())]
@@ -131,11 +131,11 @@ async def _check_primary(
     wrong += _check_replication(part, replication, bool(facts["waiting"]), is_disk_replicated, is_loss_accepted)
     if holder_pid := await _find_row_holder(connection, name):
         told = f"process {holder_pid} has locked rows in schema {name}, and writes wait for it"
-        wrong.append(warning(part, told, "wait for it, or end it by pg_terminate_backend"))
+        wrong.append(warning(part, told, "wait for that process, or end it with pg_terminate_backend"))
     if connection.trouble:
         wrong.append(warning(part, connection.trouble, ""))
     if not has_tables and not facts["may_create"]:
-        to_do = f"CREATE SCHEMA {name} AUTHORIZATION the user, or GRANT CREATE ON DATABASE"
+        to_do = f"run CREATE SCHEMA {name} AUTHORIZATION <user>, or GRANT CREATE ON DATABASE to the user"
         wrong.append(error(part, f"the user may not create the tables in schema {name}", to_do))
     if has_tables and await schema.count_migrations(connection, name) < schema.MIGRATIONS:
         told = f"schema {name} is not migrated for this version, so {schema.NOT_MIGRATED}"
@@ -209,7 +209,7 @@ def _check_roles(servers: Sequence[PairServer]) -> Finding:
     if not active:
         return error("pair", f"no server is active; standing by: {', '.join(standbys)}", "see their /ready and logs")
     if not standbys:
-        return warning("pair", f"{active[0]} is active, and no server stands by", "start one on another machine")
+        return warning("pair", f"{active[0]} is active, and no server stands by", "start a standby on another machine")
     if len({one.name for one in servers}) < len(servers):
         return warning("pair", f"{active[0]} is active, and two servers have the same name", "set node_name on each")
     return ok("pair", f"{active[0]} is active; standing by: {', '.join(standbys)}")

@@ -61,7 +61,7 @@ def test_a_silent_node_does_not_hide_that_the_rest_is_in_order() -> None:
 
 @pytest.mark.parametrize(
     ("copies", "words"),
-    [({"dc1": "4"}, "4 copies are wanted and there are 3 nodes"), ({"dc2": "3"}, "has no copies in dc1")],
+    [({"dc1": "4"}, "4 copies are wanted, but there are 3 nodes"), ({"dc2": "3"}, "has no copies in dc1")],
 )
 def test_a_silent_node_does_not_hide_copies_that_are_wrong(copies: dict[str, str], words: str) -> None:
     texts = [
