@@ -72,7 +72,7 @@ async def act(context: RequestContext, form: Form) -> ActionResult | web.StreamR
         raise BadInput(
             f"A redrive of {queue.name} is already running, so no other was started. Wait for it to end, or stop it."
         ) from error
-    path = context.links.to("/moves/task", asked.write(), handle=handle)
+    path = context.links.to("/moves/task", {"handle": handle, **asked.write()})
     return ActionResult(" ".join(["The move has started.", *notes]), path)
 
 
