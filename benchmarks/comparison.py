@@ -9,29 +9,25 @@ from benchmarks.scenarios import SCENARIOS
 from benchmarks.table import Row
 
 
-def list_rows(run: Run, against: str = DEFAULT_AGAINST, *, has_figures: bool = True) -> list[Row]:
-    """Returns a row for each scenario, with each server's figure and its ratio to `against`, or only CQS's ratios."""
+def list_rows(run: Run, against: str = DEFAULT_AGAINST) -> list[Row]:
+    """Returns a row for each scenario, with each server's figure and its ratio to `against`."""
     rows: list[Row] = []
     for scenario, group in groupby(cells([run], against), key=lambda cell: cell.scenario):
         found = {cell.server: cell for cell in group}
         first = next(iter(found.values()))
         metric = leading_metric(first)
         title = SCENARIOS[scenario].title if scenario in SCENARIOS else first.title
-        measure = f"{metric.name} in {metric.unit}" if has_figures else f"{metric.name} latency, lower is better"
-        row: Row = {"load": title if metric.more_is_better else f"{title}: {measure}"}
+        row: Row = {"load": title if metric.more_is_better else f"{title}: {metric.name} in {metric.unit}"}
         for server in sorted(run.servers, key=lambda name: name != against):
             name, cell = NAMES.get(server, server), found.get(server)
             figure, ratio = (_format_figure(cell), _format_ratio(cell)) if cell else ("", "")
-            if has_figures:
-                row[name] = f"{figure} ({ratio})" if ratio and server != against else figure
-            elif server != against and server.startswith("cqs"):
-                row[name] = ratio
+            row[name] = f"{figure} ({ratio})" if ratio and server != against else figure
         rows.append(row)
     return rows
 
 
-def mark_ratio(ratio: float, *, more_is_better: bool = True) -> str:
-    """Formats it, in bold if the dividend did worse."""
+def _mark_ratio(ratio: float, *, more_is_better: bool) -> str:
+    """Formats the ratio, in bold if the dividend did worse."""
     is_worse = round(ratio, 2) < 1 if more_is_better else round(ratio, 2) > 1
     return f"**{ratio:.2f}**" if is_worse else f"{ratio:.2f}"
 
@@ -44,4 +40,4 @@ def _format_figure(cell: Cell) -> str:
 def _format_ratio(cell: Cell) -> str:
     metric = leading_metric(cell)
     ratio = cell.figure(metric).ratio
-    return "" if ratio is None else mark_ratio(ratio, more_is_better=metric.more_is_better)
+    return "" if ratio is None else _mark_ratio(ratio, more_is_better=metric.more_is_better)

@@ -1,5 +1,6 @@
 """Tables of results as Markdown, and the line below each that says where its figures come from."""
 
+import textwrap
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 
@@ -14,6 +15,16 @@ def format_rows(rows: Sequence[Row], rule: str = "--:") -> str:
     return "\n".join(f"|{'|'.join(line)}|" for line in (head, ["---", *[rule] * (len(head) - 1)], *texts))
 
 
+def format_list(items: Iterable[str]) -> str:
+    """Returns a bulleted list, wrapped at the manual's width."""
+    return "\n".join(wrap(f"- {item}", indent="  ") for item in items)
+
+
+def wrap(text: str, indent: str = "") -> str:
+    """Returns a paragraph, wrapped at the manual's width. All lines but the first begin with `indent`."""
+    return textwrap.fill(text, 120, subsequent_indent=indent, break_long_words=False, break_on_hyphens=False)
+
+
 def cite(paths: Iterable[Path]) -> str:
     """Names the version and the machine of these results. If they differ, it says which runs had which."""
     runs: dict[str, list[str]] = {}
@@ -22,8 +33,13 @@ def cite(paths: Iterable[Path]) -> str:
     return "(" + "; ".join(f"{', '.join(names)}: {source}" for source, names in runs.items()) + ")"
 
 
-def _describe(machine: Mapping[str, str]) -> str:
+def describe_processor(machine: Mapping[str, str]) -> str:
+    """Returns a text such as "2 cores of AMD EPYC"."""
     processor = machine.get("processor", "unknown").replace("(R)", "").replace(" Processor", "")
-    version, python, cores = (machine.get(key, "unknown") for key in ("version", "python", "cores"))
+    return f"{machine.get('cores', 'unknown')} cores of {processor}"
+
+
+def _describe(machine: Mapping[str, str]) -> str:
+    version, python = (machine.get(key, "unknown") for key in ("version", "python"))
     others = f", {machine['others']}" if "others" in machine else ""
-    return f"CQS {version}, Python {python}{others}, on {cores} cores of {processor}"
+    return f"CQS {version}, Python {python}{others}, on {describe_processor(machine)}"

@@ -6,11 +6,11 @@ from pathlib import Path
 from statistics import geometric_mean
 
 from benchmarks import table
-from benchmarks.markdown import cite, format_rows
+from benchmarks.markdown import cite, format_list, format_rows
 from benchmarks.table import Row
 from spark_jobs.workload import CQS_PAPER
 
-PAPER_PEAK = max(row.sent_per_s for row in CQS_PAPER.values())
+_PAPER_PEAK = max(row.sent_per_s for row in CQS_PAPER.values())
 _ACTIONS = ("send", "receive", "delete")
 _ONE_NODE: Row = {"Cassandra nodes": 1}
 _ENDURANCE = {
@@ -30,38 +30,51 @@ _ENDURANCE = {
 """The titles of the figures that the page shows."""
 
 
-def word_peak(rows: list[Row]) -> str:
+def _word_peak(rows: list[Row]) -> str:
     """Returns the highest rate of the run `paper` for each size of the ring."""
 
     def find_peak(nodes: int) -> float:
         own = _select(rows, {"Cassandra nodes": nodes})
         return max(float(str(row["sent/s"]).split()[0].replace(",", "")) for row in own)
 
-    return f"{find_peak(1):,.0f} with one Cassandra node, {find_peak(3):,.0f} with three"
+    return (
+        f"Our cluster sends {find_peak(1):,.0f} messages a second with one Cassandra node. It sends "
+        f"{find_peak(3):,.0f} messages a second with three nodes, which share the same cores and each store "
+        f"every message."
+    )
 
 
 def _word_latency(rows: list[Row]) -> str:
     lightest = _select(rows, _ONE_NODE)[0]
-    return f"{_join_actions(lightest)} ms at {str(lightest['sent/s']).split()[0]} messages/s"
+    send, receive, delete = (float(str(lightest[f"{action}, median ms"]).replace(",", "")) for action in _ACTIONS)
+    return (
+        f"At {str(lightest['sent/s']).split()[0]} messages a second, our median send takes {send:.0f} ms, a receive "
+        f"{receive:.0f} ms and a delete {delete:.0f} ms."
+    )
 
 
 def _word_losses(rows: list[Row]) -> str:
     (row,) = rows
-    return f"{row['lost']:,} lost and {row['duplicates']:,} duplicated of {row['acknowledged']:,}"
+    return (
+        f"Of {row['acknowledged']:,} messages, our cluster lost {row['lost']:,} and duplicated {row['duplicates']:,}."
+    )
 
 
 def _word_scaling(rows: list[Row]) -> str:
     (row,) = _select(rows, {"load": "32 queues", "nodes": 4})
     share = 100 * float(row["node cores"])
-    return f"four API nodes, each with {share:.0f} % of a core, carry {row['÷ 1 node']:.1f} times one's load"
+    return (
+        f"With {share:.0f} % of a core for each API node, four of our nodes carry {row['÷ 1 node']:.1f} times as many "
+        f"messages as one node."
+    )
 
 
 def _word_pickup(rows: list[Row]) -> str:
     (row,) = _select(rows, {"load": "Pareto", "queue": "pool"})
     return (
-        f"{row['item p50 ms']:,.0f} ms and {float(row['item p99.9 ms']) / 1_000:.1f} s on one server, with "
-        f"{row['workers']} workers, up to {row['most in a zone']:,} items in a tenant's backlog, and "
-        f"{row['most waiting']:,} in all"
+        f"Our times are {row['item p50 ms']:,.0f} ms and {float(row['item p99.9 ms']) / 1_000:.1f} s on one server, "
+        f"with {row['workers']} workers, up to {row['most in a zone']:,} items in a tenant's backlog, and "
+        f"{row['most waiting']:,} items in all."
     )
 
 
@@ -69,52 +82,53 @@ def _word_ramp(rows: list[Row]) -> str:
     (scaled,), (fixed,) = (_select(rows, {"autoscaling": state}) for state in ("on", "off"))
     low, high = "ms, load under 25 %", "ms, load over 90 %"
     return (
-        f"on throttled Redis servers, from {scaled[low]:,} to {scaled[high]:,} ms; "
-        f"to {fixed[high]:,.0f} ms without autoscaling"
+        f"On throttled Redis servers, our latency is {scaled[low]:,} ms under a low load and {scaled[high]:,} ms under "
+        f"a high load. If the queue may not add shards, the latency rises to {fixed[high]:,.0f} ms."
     )
 
 
 def _word_deliveries(rows: list[Row]) -> str:
     rates = {row["server"]: round(int(row["deliveries/min"]), -4) for row in _select(rows, {"delivery": "raw"})}
-    return f"{rates['cqs']:,} raw ones on one server and {rates['cqs-redis-cassandra']:,} on a cluster, with a disk"
+    return (
+        f"With a disk, one of our servers makes {rates['cqs']:,} raw deliveries a minute, and our cluster makes "
+        f"{rates['cqs-redis-cassandra']:,}."
+    )
 
 
 def _word_pushes(rows: list[Row]) -> str:
     lone = _select(rows, {"route": "zero hop", "threads": 1})
-    sizes = "/".join(f"{int(row['bytes']) // 1_000:,}" for row in lone)
-    times = "/".join(f"{row['push p50 ms']:.1f}" for row in lone)
-    return f"a lone send of {sizes} kB to a cluster takes {times} ms"
+    times = ", ".join(f"{row['push p50 ms']:.1f} ms for {int(row['bytes']) // 1_000:,} kB" for row in lone)
+    return f"With a single client, the median send to our cluster takes {times}."
 
 
 _CLAIMS: list[tuple[str, str, str, Callable[[list[Row]], str]]] = [
-    ("CQS", f"{PAPER_PEAK} messages/s", "paper", word_peak),
-    ("CQS", "a goal of 10 ms for a send/receive/delete", "paper", _word_latency),
-    ("CQS", "loses one message in two million, duplicates two", "endurance", _word_losses),
-    ("BDQS", "linear scaling to 70 nodes", "scaling", _word_scaling),
+    ("CQS", f"reports {_PAPER_PEAK} messages a second with eight Cassandra nodes", "paper", _word_peak),
+    ("CQS", "sets a goal of 10 ms for a send, a receive or a delete", "paper", _word_latency),
+    ("CQS", "reports one lost message and two duplicates in two million messages", "endurance", _word_losses),
+    ("BDQS", "reports linear scaling up to 70 nodes", "scaling", _word_scaling),
     (
-        *("QuiCK", "128 workers pick up skewed work in 193 ms (median) and 8.2 s (p99.9), from backlogs of up to 60"),
-        *("pools-pickup", _word_pickup),
+        "QuiCK",
+        "reports that 128 workers pick up unevenly spread work in 193 ms (median) and 8.2 s (p99.9), from backlogs of "
+        "up to 60 items",
+        "pools-pickup",
+        _word_pickup,
     ),
-    ("EQS", "flat latency under a rising load", "shards-ramp", _word_ramp),
-    ("EQS", "over a million deliveries a minute, without a disk", "topics", _word_deliveries),
-    ("ZDMQ", "2 to 4 ms", "zero-hop", _word_pushes),
+    ("EQS", "reports that the latency stays flat under a rising load", "shards-ramp", _word_ramp),
+    ("EQS", "reports over a million deliveries a minute, without a disk", "topics", _word_deliveries),
+    ("ZDMQ", "reports a latency of 2 to 4 ms", "zero-hop", _word_pushes),
 ]
 """The paper, its claim, the run that answers it, and the function that words that run's rows."""
 
 
 def render_claims(folder: Path) -> str:
-    """Returns the table of the papers' claims beside our figures."""
+    """Returns the list of the papers' claims, each followed by our figures."""
     paths = {name: path for _, _, name, _ in _CLAIMS if (path := table.locate(name, folder)).exists()}
-    rows: list[Row] = [
-        {
-            "paper": paper,
-            "claim": claim,
-            "ours": word(table.load(name, folder).rows) if name in paths else "not measured",
-            "run": f"`{name}`",
-        }
+    items = (
+        f"**The {paper} paper** {claim}. "
+        + (f"{word(table.load(name, folder).rows)} (`{name}`)" if name in paths else "We have not measured this.")
         for paper, claim, name, word in _CLAIMS
-    ]
-    return f"{format_rows(rows, '---')}\n\n{cite(paths.values())}"
+    )
+    return f"{format_list(items)}\n\n{cite(paths.values())}"
 
 
 def render_cqs_table(folder: Path) -> str:
@@ -140,13 +154,9 @@ def render_journal(folder: Path) -> str:
     for shape, title in (("singles", "single messages"), ("batches", "batches of ten")):
         cpu = rounds[f"{shape}, CPU us/call"]
         ratio = geometric_mean(full / off for off, full in zip(cpu["off"], cpu["full"], strict=True) if off and full)
-        rows.append({"load": title, "CPU": f"{100 * (ratio - 1):+.0f} %"})
+        rows.append({"load": title, "added CPU time for a call": f"{100 * (ratio - 1):+.0f} %"})
     return f"{format_rows(rows)}\n\n{cite([path])}"
 
 
 def _select(rows: list[Row], wanted: Row) -> list[Row]:
     return [row for row in rows if wanted.items() <= row.items()]
-
-
-def _join_actions(row: Row) -> str:
-    return "/".join(f"{float(str(row[f'{action}, median ms']).replace(',', '')):.0f}" for action in _ACTIONS)

@@ -85,12 +85,11 @@ def test_the_last_run_of_a_scenario_with_the_same_servers_counts_alone() -> None
     ]
 
 
-def test_a_third_server_has_a_column_only_beside_the_figures() -> None:
+def test_a_third_server_has_a_column() -> None:
     measured = run_of(sample("cqs", 0, 200), sample("elasticmq", 0, 100), sample("goaws", 0, 300))
     measured.servers = dict.fromkeys(("cqs", "elasticmq", "goaws"), "")
 
     assert comparison.list_rows(measured)[0]["goaws, in memory"] == "300 (3.00)"
-    assert list(comparison.list_rows(measured, has_figures=False)[0]) == ["load", "CQS, on disk"]
 
 
 def test_cpu_is_counted_per_thousand_calls_and_for_idle_loads_per_second() -> None:
@@ -100,10 +99,10 @@ def test_cpu_is_counted_per_thousand_calls_and_for_idle_loads_per_second() -> No
     assert cell.figure(CPU_PERCENT).median == 5
 
 
-def row_against_elasticmq(scenario: str, mode: str, *, has_figures: bool = True) -> list[object]:
+def row_against_elasticmq(scenario: str, mode: str) -> list[object]:
     rates = {"cqs-memory": 400, "cqs": 100, "elasticmq": 200}
     measured = run_of(*(sample(server, 0, rate, scenario=scenario, mode=mode) for server, rate in rates.items()))
-    (row,) = comparison.list_rows(measured, has_figures=has_figures)
+    (row,) = comparison.list_rows(measured)
     return list(row.values())[1:]
 
 
@@ -114,7 +113,7 @@ def test_page_marks_less_throughput_and_longer_times() -> None:
 
 @pytest.mark.parametrize("scenario", ["busy-queues", "long-polls", "fifo-queues"])
 def test_senders_that_never_pause_are_compared_by_throughput(scenario: str) -> None:
-    assert row_against_elasticmq(scenario, "rate", has_figures=False) == ["2.00", "**0.50**"]
+    assert row_against_elasticmq(scenario, "rate") == ["200", "400 (2.00)", "100 (**0.50**)"]
 
 
 def test_page_names_the_version_the_machine_and_the_python_of_each_run(tmp_path) -> None:

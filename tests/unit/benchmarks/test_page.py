@@ -69,7 +69,7 @@ def test_the_page_cites_every_published_run_and_no_other(tmp_path):
     for path in tmp_path.glob("*.json"):
         path.write_text(json.dumps(json.loads(path.read_text()) | {"machine": {"version": f"<{path.stem}>"}}))
 
-    text = page.render(folder=tmp_path)
+    text = " ".join(page.render(folder=tmp_path).split())
 
     assert {path.stem for path in tmp_path.glob("*.json") if f"CQS <{path.stem}>" in text} == set(results.PUBLISHED)
     assert "200 ms and 9.0 s on one server, with 16 workers, up to 56 items in a tenant's backlog, and 1,234" in text
@@ -78,7 +78,10 @@ def test_the_page_cites_every_published_run_and_no_other(tmp_path):
 def test_a_claim_without_results_says_so(tmp_path):
     shutil.copy(table.locate("scaling"), tmp_path)
 
-    assert "|ZDMQ|2 to 4 ms|not measured|" in papers_section.render_claims(tmp_path)
+    assert (
+        "**The ZDMQ paper** reports a latency of 2 to 4 ms. We have not measured this."
+        in papers_section.render_claims(tmp_path)
+    )
 
 
 def test_the_plan_measures_and_can_try_all_that_is_published_but_the_endurance():
