@@ -32,10 +32,10 @@ def _word_one_server(folder: Path) -> str:
         for cell in cells(results.load([table.locate("core", folder)]))
     }
     return (
-        f"**One server** carries {rates['busy-queues', 'cqs']} messages a second on disk, and ElasticMQ carries "
-        f"{rates['busy-queues', 'elasticmq']} messages a second in memory. A lone sender waits for the disk at every "
-        f"send, so it sends only {rates['one-sender', 'cqs']} messages a second to CQS, but "
-        f"{rates['one-sender', 'elasticmq']} messages a second to ElasticMQ."
+        f"**One server** carries {rates['busy-queues', 'cqs']} messages a second on disk. ElasticMQ, another "
+        f"SQS server, carries {rates['busy-queues', 'elasticmq']} messages a second in memory. With a single sender, "
+        f"CQS carries only {rates['one-sender', 'cqs']} messages a second, because each send waits for the disk, and "
+        f"ElasticMQ carries {rates['one-sender', 'elasticmq']}."
     )
 
 
@@ -43,9 +43,9 @@ def _word_pair(folder: Path) -> str:
     rates = {row["server"]: row["messages/s"] for row in table.load("replicated", folder).rows}
     rabbitmq = max(int(rates[server]) for server in ("rabbitmq", "rabbitmq-prefetch"))
     return (
-        f"**A pair** carries {rates['pair']:,} messages a second. On the same PostgreSQL, pgmq carries "
-        f"{rates['pgmq']:,} messages a second. Three RabbitMQ nodes carry {rabbitmq:,} messages a second if each "
-        f"sender waits for its confirmation, and probably more if it does not."
+        f"**A pair** carries {rates['pair']:,} messages a second. A pgmq queue inside the same PostgreSQL carries "
+        f"{rates['pgmq']:,} messages a second. Three RabbitMQ nodes carry {rabbitmq:,} messages a second if senders "
+        f"wait for each confirmation, and probably more otherwise."
     )
 
 
@@ -67,11 +67,11 @@ def _word_endurance(folder: Path) -> str:
     (run,) = table.load("endurance", folder).rows
     kills = sum(int(run[f"{kind} kills"]) for kind in ("node", "Redis", "Cassandra"))
     return (
-        f"In the endurance run, a cluster with {run['Cassandra nodes']} Cassandra nodes, default settings and a "
+        f"In an endurance test, a cluster with {run['Cassandra nodes']} Cassandra nodes, default settings and a "
         f"journal carried {run['acknowledged']:,} messages. Meanwhile its API nodes, Redis servers and Cassandra nodes "
         f"were killed {kills} times in all. The clients counted **{run['lost']:,} lost messages and "
-        f'{run["duplicates"]:,} duplicates**. The verdict of the Spark audit was "{run["verdict"]}". An audit says '
-        f'"proven" only if the journal accounts for every acknowledged message, and no guarantee was broken.'
+        f'{run["duplicates"]:,} duplicates**. The verdict of the Spark audit was "{run["verdict"]}". ("Proven" means '
+        f"that the journal accounts for every acknowledged message, and that no guarantee was broken.)"
     )
 
 

@@ -82,16 +82,16 @@ def _word_ramp(rows: list[Row]) -> str:
     (scaled,), (fixed,) = (_select(rows, {"autoscaling": state}) for state in ("on", "off"))
     low, high = "ms, load under 25 %", "ms, load over 90 %"
     return (
-        f"On throttled Redis servers, our latency is {scaled[low]:,} ms under a low load and {scaled[high]:,} ms under "
-        f"a high load. If the queue may not add shards, the latency rises to {fixed[high]:,.0f} ms."
+        f"Our queue spreads over more throttled Redis servers as the load rises. A message arrives in {scaled[low]:,} "
+        f"ms under a low load and {scaled[high]:,} ms under a high load, or {fixed[high]:,.0f} ms without spreading."
     )
 
 
 def _word_deliveries(rows: list[Row]) -> str:
     rates = {row["server"]: round(int(row["deliveries/min"]), -4) for row in _select(rows, {"delivery": "raw"})}
     return (
-        f"With a disk, one of our servers makes {rates['cqs']:,} raw deliveries a minute, and our cluster makes "
-        f"{rates['cqs-redis-cassandra']:,}."
+        f"With a disk, one of our servers makes {rates['cqs']:,} deliveries a minute, and our cluster makes "
+        f"{rates['cqs-redis-cassandra']:,}, both without SNS's JSON envelope."
     )
 
 
