@@ -116,9 +116,15 @@ def _read_evidence(spark: SparkSession, options: argparse.Namespace, stage: str)
 
 
 def _arguments(given: Sequence[str] | None, prog: str = "python -m spark_jobs") -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog=prog, description="Audit event journals.")
+    parser = argparse.ArgumentParser(
+        prog=prog, description="Audit event journals once, and write a report on lost, repeated and reordered messages."
+    )
     parser.add_argument(
-        "folders", nargs="+", type=location, metavar="FOLDER", help="the journal_url, or the directories of all nodes"
+        "folders",
+        nargs="+",
+        type=location,
+        metavar="FOLDER",
+        help="the server's journal_url, or the journal directories of all nodes",
     )
     parser.add_argument(
         "--output", type=location, default="build/audit", help="output directory or URL (default: build/audit)"
@@ -127,25 +133,29 @@ def _arguments(given: Sequence[str] | None, prog: str = "python -m spark_jobs") 
     parser.add_argument(
         "--drained",
         action="store_true",
-        help="receivers continued until the queues were empty: what was not received is lost",
+        help="declare that receivers ran until the queues were empty, so a message that was not received counts as "
+        "lost",
     )
     add_window_arguments(parser)
     add_store_arguments(parser)
     parser.add_argument(
-        "--clock-skew-ms", type=whole_number(0), default=0, help="tolerated difference between clocks (default: 0)"
+        "--clock-skew-ms",
+        type=whole_number(0),
+        default=0,
+        help="tolerated difference between the nodes' clocks, in milliseconds (default: 0)",
     )
     parser.add_argument(
         "--span-ms",
         type=whole_number(1),
         default=0,
-        help="interval of the plots (default: an hour; less for a short journal)",
+        help="time interval of the plots, in milliseconds (default: one hour, or less for a short journal)",
     )
     parser.add_argument(
         "--compare", type=optional_location, metavar="FOLDER", help="output directory of an earlier run to compare with"
     )
     parser.add_argument("--master", type=master, default="local[2]", help="Spark master (default: local[2])")
     parser.add_argument(
-        "--memory", type=heap, default=DRIVER_MEMORY, help=f"heap of the JVM (default: {DRIVER_MEMORY})"
+        "--memory", type=heap, default=DRIVER_MEMORY, help=f"heap size of the JVM (default: {DRIVER_MEMORY})"
     )
     options = parser.parse_args(given)
     if options.since is None and options.until is None:

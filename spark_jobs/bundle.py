@@ -18,7 +18,7 @@ _PACKAGES = (*NEEDED, *NEEDED_BY_REPLAY)
 def main(given: Sequence[str], prog: str) -> int:
     """Runs the command; returns its exit code."""
     parser = argparse.ArgumentParser(prog=prog, description=__doc__)
-    parser.add_argument("folder", type=Path, metavar="FOLDER", help="where to write; created if missing")
+    parser.add_argument("folder", type=Path, metavar="FOLDER", help="folder to write to; created if missing")
     folder = parser.parse_args(given).folder
     archive, launcher, needs = folder / "cqs_audit.zip", folder / "cqs_audit.py", folder / "requirements.txt"
     try:

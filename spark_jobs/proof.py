@@ -192,47 +192,85 @@ def _prepare_output(options: argparse.Namespace) -> dict[str, Any] | None:
 
 def _arguments(given: Sequence[str] | None, prog: str = _PROG) -> argparse.Namespace:
     parser = argparse.ArgumentParser(
-        prog=prog, description="Play a recording or a workload against a server, and audit it."
+        prog=prog,
+        description="Run a workload or a recorded journal against a server as a load test, and audit the run.",
     )
     played = parser.add_mutually_exclusive_group()
-    played.add_argument("--workload", default="cqs-50", help="published workload, or .toml file (default: cqs-50)")
     played.add_argument(
-        "--recorded", type=location, action="append", metavar="FOLDER", help="replay this journal or journal_url"
+        "--workload", default="cqs-50", help="name of a published workload, or a .toml file (default: cqs-50)"
+    )
+    played.add_argument(
+        "--recorded",
+        type=location,
+        action="append",
+        metavar="FOLDER",
+        help="replay the traffic in this journal directory or journal_url",
     )
     parser.add_argument(
         "--messages",
         type=whole_number(0),
-        help="scale the workload to about this many messages (default: 2000); 0 = all",
+        help="scale the workload to about this many messages; 0 runs all of it (default: 2000)",
     )
     parser.add_argument("--quit", type=float, metavar="P", help="probability that a receiver quits before deleting")
     parser.add_argument("--drop", type=float, metavar="P", help="probability that a call is lost")
-    parser.add_argument("--speed", type=speed, help="speed factor of --recorded; 0 = as fast as possible")
-    for name in ("since", "until"):
-        about = f"replay what was recorded {name} this time: 2026-11-29T06:00:00Z, or 8h = 8 hours ago"
-        parser.add_argument(f"--{name}", type=parse_time, metavar="TIME", help=about)
-    parser.add_argument("--queues", action="append", metavar="PATTERN", help="replay only these queues: 'orders-*'")
     parser.add_argument(
-        "--prompt-consumers", action="store_true", help="delete each message at once, instead of as it was recorded"
+        "--speed",
+        type=speed,
+        help="speed of --recorded as a multiple of the original speed; 0 means as fast as possible",
+    )
+    for name in ("since", "until"):
+        about = f"replay what was recorded {name} this time, such as 2026-11-29T06:00:00Z, or 8h for 8 hours ago"
+        parser.add_argument(f"--{name}", type=parse_time, metavar="TIME", help=about)
+    parser.add_argument(
+        "--queues",
+        action="append",
+        metavar="PATTERN",
+        help="replay only the queues that match a pattern, such as 'orders-*'",
+    )
+    parser.add_argument(
+        "--prompt-consumers",
+        action="store_true",
+        help="delete each message at once, instead of after the recorded time",
     )
     limits.add_limit_arguments(parser)
-    parser.add_argument("--endpoint", type=endpoint, action="append", metavar="URL", help="use this SQS server")
     parser.add_argument(
-        "--journal", type=location, action="append", metavar="FOLDER", help="its journal or journal_url"
+        "--endpoint",
+        type=endpoint,
+        action="append",
+        metavar="URL",
+        help="run against this SQS server instead of starting one",
+    )
+    parser.add_argument(
+        "--journal",
+        type=location,
+        action="append",
+        metavar="FOLDER",
+        help="journal directory or journal_url of the server at --endpoint",
     )
     add_store_arguments(parser, has_data_dir=False)
     parser.set_defaults(keyspace="")
-    parser.add_argument("--redis", default="spawn", metavar="URL", help="Redis of the nodes (default: private)")
-    parser.add_argument("--nodes", type=whole_number(1), default=1, help="API nodes to start (default: 1)")
+    parser.add_argument(
+        "--redis",
+        default="spawn",
+        metavar="URL",
+        help="Redis server for the nodes that are started (default: a private one)",
+    )
+    parser.add_argument("--nodes", type=whole_number(1), default=1, help="number of CQS nodes to start (default: 1)")
     parser.add_argument(
         "--output", type=location, default="build/audit", help="output directory or URL (default: build/audit)"
     )
-    parser.add_argument("--compare", type=optional_location, metavar="FOLDER", help="output of an earlier run")
+    parser.add_argument(
+        "--compare", type=optional_location, metavar="FOLDER", help="output directory of an earlier run to compare with"
+    )
     parser.add_argument("--master", type=master, default="local[4]", help="Spark master (default: local[4])")
     parser.add_argument(
-        "--memory", type=heap, default=DRIVER_MEMORY, help=f"heap of the JVM (default: {DRIVER_MEMORY})"
+        "--memory", type=heap, default=DRIVER_MEMORY, help=f"heap size of the JVM (default: {DRIVER_MEMORY})"
     )
     parser.add_argument(
-        "--clock-skew-ms", type=whole_number(0), default=0, help="tolerated clock difference (default: 0)"
+        "--clock-skew-ms",
+        type=whole_number(0),
+        default=0,
+        help="tolerated difference between the nodes' clocks, in milliseconds (default: 0)",
     )
     options = parser.parse_args(given)
     if options.journal and not options.endpoint:

@@ -49,7 +49,11 @@ def main(given: Sequence[str] | None = None, prog: str = "python -m spark_jobs.s
     """Runs the command; returns its exit code."""
     parser = argparse.ArgumentParser(prog=prog, description="Audit journals continuously, as their files arrive.")
     parser.add_argument(
-        "folders", nargs="+", type=location, metavar="FOLDER", help="the journal_url, or the directories of all nodes"
+        "folders",
+        nargs="+",
+        type=location,
+        metavar="FOLDER",
+        help="the server's journal_url, or the journal directories of all nodes",
     )
     parser.add_argument(
         "--output",
@@ -57,28 +61,38 @@ def main(given: Sequence[str] | None = None, prog: str = "python -m spark_jobs.s
         default="build/audit-stream",
         help="output directory or URL (default: build/audit-stream)",
     )
-    parser.add_argument("--once", action="store_true", help="stop after the files that exist now, with the verdict")
+    parser.add_argument(
+        "--once", action="store_true", help="audit only the files that exist now, and exit with the verdict"
+    )
     parser.add_argument(
         "--delay-ms",
         type=whole_number(0),
-        help=f"how late an event may be before it counts as late (default: {ARCHIVE_DELAY_MS} for a journal_url, "
-        f"otherwise {DELAY_MS})",
+        help=f"how many milliseconds an event may be delayed before it counts as late (default: {ARCHIVE_DELAY_MS} "
+        f"for a journal_url, otherwise {DELAY_MS})",
     )
     parser.add_argument(
-        "--clock-skew-ms", type=whole_number(0), default=0, help="tolerated difference between clocks (default: 0)"
+        "--clock-skew-ms",
+        type=whole_number(0),
+        default=0,
+        help="tolerated difference between the nodes' clocks, in milliseconds (default: 0)",
     )
-    about = "leave what was found before this time out of the verdict: 2026-11-29T06:00:00Z, or 8h = 8 hours ago"
+    about = "ignore findings before this time in the verdict; for example 2026-11-29T06:00:00Z, or 8h for 8 hours ago"
     parser.add_argument("--since", type=parse_time, metavar="TIME", help=about)
-    about = "how long the tables of events and messages are kept, and late files correct them (default: 3d)"
+    about = "how long events and messages stay in the tables, where late files can still correct them (default: 3d)"
     parser.add_argument("--keep", type=parse_span, default=KEEP_MS, metavar="SPAN", help=about)
     parser.add_argument("--master", type=master, default="local[2]", help="Spark master (default: local[2])")
     parser.add_argument(
-        "--memory", type=heap, default=DRIVER_MEMORY, help=f"heap of the JVM (default: {DRIVER_MEMORY})"
+        "--memory", type=heap, default=DRIVER_MEMORY, help=f"heap size of the JVM (default: {DRIVER_MEMORY})"
     )
     parser.add_argument(
-        "--metrics-port", type=whole_number(1, 65_535), metavar="PORT", help="serve /metrics and /figures.json there"
+        "--metrics-port",
+        type=whole_number(1, 65_535),
+        metavar="PORT",
+        help="serve /metrics and /figures.json on this port",
     )
-    parser.add_argument("--metrics-host", metavar="HOST", help="address of that port (default: 127.0.0.1)")
+    parser.add_argument(
+        "--metrics-host", metavar="HOST", help="address on which to serve the metrics (default: 127.0.0.1)"
+    )
     options = parser.parse_args(given)
     if options.metrics_host is not None and options.metrics_port is None:
         parser.error("--metrics-host goes with --metrics-port")

@@ -21,12 +21,12 @@ from cqs.util.terminal import escape_text
 SECTIONS = {
     "Server": {
         "serve": ("server.serve", "Run the server."),
-        "env": ("server.env", "Print the environment variables that point AWS clients here."),
+        "env": ("server.env", "Print the environment variables that point AWS clients at CQS."),
         "config": ("server.config", "Show every setting, its value and where it came from."),
-        "doctor": ("server.doctor", "Check a configuration, this machine and the servers it names."),
-        "backup": ("server.backup", "Copy the store of an embedded server to a file."),
-        "restore": ("server.restore", "Make such a file the store of an embedded server."),
-        "unpack": ("server.unpack", "Write the manual, alert rules and other files for deployment to a folder."),
+        "doctor": ("server.doctor", "Check a configuration, this machine and the servers in use."),
+        "backup": ("server.backup", "Back up a server on SQLite to a file."),
+        "restore": ("server.restore", "Restore a server on SQLite from a backup."),
+        "unpack": ("server.unpack", "Write the manual, alert rules and deployment files to a folder."),
     },
     "Queues and messages": {
         "ls": ("queues.ls", "List queues."),
@@ -36,7 +36,7 @@ SECTIONS = {
         "receive": ("messages.receive", "Receive messages."),
         "peek": ("messages.peek", "Show messages without receiving them."),
         "delete": ("queues.delete", "Delete received messages, or a queue."),
-        "pause": ("queues.pause", "Stop the deliveries of a queue."),
+        "pause": ("queues.pause", "Stop a queue from delivering messages."),
         "resume": ("queues.resume", "Let a paused queue deliver again."),
         "purge": ("queues.purge", "Delete all messages of a queue."),
         "redrive": ("messages.redrive", "Move messages out of a dead-letter queue."),
@@ -48,7 +48,7 @@ SECTIONS = {
         "topic": ("topics.topic", "Create topics, subscribe queues to them, and publish."),
     },
     "Jobs and functions": {
-        "work": ("pools.work", "Run the jobs of an app."),
+        "work": ("pools.work", "Run the background jobs of a Python app."),
         "workers": ("pools.workers", "Show the workers of a pool, and the jobs that they run."),
         "tenants": ("pools.tenants", "List the tenants or zones of a pool, or set a tenant's limits."),
         "trigger": ("messages.trigger", "Call a function with the messages of a queue, as Lambda does."),
@@ -67,12 +67,12 @@ SECTIONS = {
         "schema": ("cluster.schema", "Create the tables in Cassandra."),
         "redis": ("cluster.redis", "List, add and remove the Redis servers of a cluster."),
         "shards": ("queues.shards", "Show the shards of a queue, their load, and scaling decisions."),
-        "drain": ("cluster.drain", "Drain a node before it is stopped."),
+        "drain": ("cluster.drain", "Take a node out of service before you stop it."),
     },
     "Moving data": {
-        "export": ("transfer.export", "Write queues, topics and messages to a file."),
-        "import": ("transfer.import_", "Create queues, topics and messages from such a file."),
-        "migrate": ("transfer.migrate", "Move queues and messages here from another SQS server."),
+        "export": ("transfer.export", "Export queues, topics and messages to a file."),
+        "import": ("transfer.import_", "Import queues, topics and messages from an export file."),
+        "migrate": ("transfer.migrate", "Move queues and messages from another SQS server to CQS."),
         "move-tenant": ("transfer.move_tenant", "Move a tenant to another pool or server."),
     },
 }
@@ -109,8 +109,8 @@ class _Lazy(click.Group):
 def cli() -> None:
     """CQS, a durable queue server compatible with Amazon SQS.
 
-    Start with `cqs serve`. `cqs COMMAND --help` describes a command. `cqs unpack FOLDER` writes the manual, to which
-    paths that begin with docs/ refer.
+    Start with `cqs serve`. `cqs COMMAND --help` describes a command. `cqs unpack FOLDER` writes the manual to a folder.
+    Paths that begin with docs/ are pages of that manual.
     """
 
 

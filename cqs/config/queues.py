@@ -29,7 +29,7 @@ KEYS = {
         "Name of the queue; required.",
         "1 to 80 letters, digits, - and _, ending in .fifo for a FIFO queue",
     ),
-    "account": Key("", "Account that owns the queue. None: the setting account.", "twelve digits in quotes"),
+    "account": Key("", "Account that owns the queue. The default is the setting account.", "twelve digits in quotes"),
     "attributes": Key(
         "",
         "Attributes, by their SQS names. Times and sizes take units.",

@@ -26,45 +26,56 @@ class Backends:
     postgres: str = setting(
         "",
         values.connection_string(),
-        "PostgreSQL that stores everything, as a connection string of libpq; the PG* variables supply what it lacks."
-        " Servers with the same database and schema form a pair.",
+        "PostgreSQL database that stores everything, as a libpq connection string. The PG* environment variables "
+        "supply any missing parts. Servers with the same database and schema form a pair.",
     )
     postgres_password_file: str = setting(
         "",
         values.path("file", "the path of a file"),
-        "File with the password for PostgreSQL; read for each new connection.",
+        "File that contains the password for PostgreSQL. CQS reads the file for each new connection.",
     )
     postgres_password_command: str = setting(
         "",
         values.command(),
-        "Shell command that prints the password or token for PostgreSQL; run for each new connection, with PGHOST, "
-        "PGPORT and PGUSER set.",
+        "Shell command that prints the password or token for PostgreSQL. CQS runs the command for each new "
+        "connection, with PGHOST, PGPORT and PGUSER set.",
     )
     postgres_schema: str = setting(
         "cqs",
         values.text("schema", pattern=r"(?!pg_)[a-z_][a-z0-9_]{0,62}", expects="a name such as cqs"),
-        "Schema of the tables; created if missing.",
+        "PostgreSQL schema that holds the tables. CQS creates the schema if it is missing.",
     )
     redis: tuple[str, ...] = setting(
         (),
         _REDIS,
-        'Redis servers for the cache; "spawn" starts a private one. Empty: the cache is in this process.',
+        'Redis servers that hold the cache, from which receives are served. "spawn" starts a private Redis server. If'
+        " empty, the cache is kept in this process.",
     )
     redis_list_version: int = setting(
         1,
         values.integer(1, 1_000_000_000),
-        "Version of `redis`. A cluster stores its list of Redis servers; a node with a higher version replaces it.",
+        "Version number of the list in `redis`. A cluster stores its list of Redis servers, and a node that starts "
+        "with a higher version replaces the stored list.",
     )
     redis_password: str = setting(
         "",
         values.text(is_secret=True),
-        "Password of the Redis servers that `cqs redis add` adds. Empty: that of the first server in `redis`.",
+        "Password of the Redis servers that `cqs redis add` adds. If empty, CQS uses the password of the first server"
+        " in `redis`.",
     )
-    redis_sentinel_user: str = setting("", values.text("name"), "User name for Sentinels that have their own.")
+    redis_sentinel_user: str = setting(
+        "", values.text("name"), "User name for Redis Sentinel, if the Sentinels have their own user."
+    )
     redis_sentinel_password: str = setting(
-        "", values.text(is_secret=True), "Password of Sentinels that ask for one. Empty: the login of their master."
+        "",
+        values.text(is_secret=True),
+        "Password for Sentinels that ask for one. If empty, CQS uses the login of the Redis master.",
     )
-    redis_ca: str = setting("", values.path("file", "the path of a file"), "CA file for TLS to Redis.")
+    redis_ca: str = setting(
+        "",
+        values.path("file", "the path of a file"),
+        "File of the certificate authorities (CA) to trust for TLS connections to Redis.",
+    )
     redis_tls_cert: str = setting(
         "", values.path("file", "the path of a file"), "Client certificate chain for Redis (PEM file)."
     )
@@ -74,35 +85,47 @@ class Backends:
     redis_memory: int = setting(
         512_000_000,
         values.size(0, 1_000_000_000_000),
-        "Memory use above which a Redis server is given no more message bodies; at most half of its maxmemory.",
+        "Once a Redis server uses this much memory, CQS puts no more message bodies in it. CQS lowers this limit to "
+        "half of the server's maxmemory if necessary.",
     )
     cassandra: tuple[str, ...] = setting(
-        (), _HOSTS, "Cassandra nodes that store the messages. Empty: postgres, or else SQLite in data_dir, stores them."
+        (),
+        _HOSTS,
+        "Cassandra nodes that store the messages. If empty, messages are stored in PostgreSQL if `postgres` is set, "
+        "and otherwise in SQLite in data_dir.",
     )
     cassandra_port: int = setting(9042, values.integer(1, 65_535), "Port of the Cassandra nodes.")
-    cassandra_keyspace: str = setting("cqs", _KEYSPACE, "Keyspace; `cqs schema apply` creates it.")
+    cassandra_keyspace: str = setting(
+        "cqs", _KEYSPACE, "Keyspace that holds the tables. `cqs schema apply` creates the keyspace."
+    )
     cassandra_datacenter: str = setting(
-        "", values.text("name"), "Local data centre. Empty: that of the first node reached."
+        "",
+        values.text("name"),
+        "Cassandra data centre that is local to this node. If empty, CQS uses the data centre of the first Cassandra "
+        "node that it reaches.",
     )
     cassandra_writes: str = setting(
         "local",
         values.choice("local", "each"),
-        "Data centres that must have stored a send or delete before it is acknowledged.",
+        "Which data centres must store a send or a delete before CQS acknowledges it: only the local data centre, or "
+        "each data centre.",
     )
     cassandra_user: str = setting("", values.text("name"), "User name for Cassandra.")
     cassandra_password: str = setting("", values.text(is_secret=True), "Password for Cassandra.")
     cassandra_tls: bool = setting(
-        False, values.switch(), "Use TLS to Cassandra. Any other cassandra_tls setting turns it on too."
+        False, values.switch(), "Connect to Cassandra over TLS. Any other cassandra_tls setting also turns TLS on."
     )
     cassandra_tls_ca: str = setting(
         "",
         values.path("file", "the path of a file"),
-        "CA file for the certificates of the Cassandra nodes. Empty: the system's authorities.",
+        "CA file that verifies the certificates of the Cassandra nodes. If empty, CQS trusts the system's certificate"
+        " authorities.",
     )
     cassandra_tls_name: str = setting(
         "",
         values.text("name", pattern=r"([\w-]{1,63}(\.[\w-]{1,63})*)?", expects="a host name"),
-        "Host name in the certificate of every Cassandra node. Empty: its name in `cassandra`, or else its address.",
+        "Host name that the certificate of every Cassandra node must contain. If empty, CQS expects the node's name "
+        "as listed in `cassandra`, or else the node's address.",
     )
     cassandra_tls_cert: str = setting(
         "", values.path("file", "the path of a file"), "Client certificate chain for Cassandra (PEM file)."
@@ -113,7 +136,7 @@ class Backends:
     sqlite_writer: str = setting(
         "process",
         values.choice("process", "thread"),
-        "Where SQLite is written; thread is better on a single core.",
+        "Whether a separate process or a thread writes to SQLite. A thread is better on a machine with a single core.",
     )
 
 
@@ -124,31 +147,32 @@ class Clustering:
     node_name: str = setting(
         "",
         values.text("name", pattern=r"[A-Za-z0-9.:_-]{0,100}", expects="letters, digits and . : _ -"),
-        "Name of this node, unique in the cluster; each of several workers appends its number. Empty: the host name "
-        "and the port.",
+        "Name of this node, which must be unique in the cluster. With several workers, each worker appends its "
+        "number. If empty, the name consists of the host name and the port.",
     )
     node_url: str = setting(
         "",
         values.base_url(),
-        "URL at which other servers, cqs.client and links in the console reach this node. "
-        "Empty: public_url, or else host and port, with the machine's name in place of 0.0.0.0 or ::.",
+        "URL at which other servers, cqs.client and links in the console reach this node. If empty, CQS uses "
+        "public_url, or else host and port, with the machine's name in place of 0.0.0.0 or ::.",
     )
     workers: int = setting(
         1,
         values.integer(1, 64),
-        "Number of nodes to run on one port. Each is a process with its own name and limits. More than one needs Redis "
-        "and Cassandra.",
+        "Number of nodes to run on one port. Each node is a process with its own name and limits. Running more than "
+        "one worker requires Redis and Cassandra.",
     )
     scale_out_after_ms: int = setting(
         60_000,
         values.duration(1_000, 600_000),
-        "A queue gets more shards, or its producers move, when a shard's mean load over this time exceeds a limit. "
-        "Only the leader's setting is used.",
+        "Period over which the autoscaler averages the load of a shard. If the average exceeds a limit, the queue "
+        "gets more shards, or its producers move to other shards. Only the leader's setting is used.",
     )
     scale_in_after_ms: int = setting(
         300_000,
         values.duration(1_000, 3_600_000),
-        "A queue gives up a shard when the others could have carried its load at half their limits for this long.",
+        "The autoscaler removes a shard from a queue once the other shards could have carried the load at half their "
+        "limits for this long.",
     )
 
 
@@ -159,22 +183,26 @@ class Pairing:
     pair_lease_ms: int = setting(
         4_000,
         values.duration(1_000, 60_000),
-        "How long the active server may be silent; a standby takes over a second later. Slow commits lengthen it.",
+        "How long the active server may be silent. A standby takes over one second after this time has passed. CQS "
+        "extends the time while commits are slow.",
     )
     hold_timeout_ms: int = setting(
         20_000,
         values.duration(0, 600_000),
-        "How long a call is held while no server is active. 0: none is held or passed on, and a standby answers 503.",
+        "How long a call waits while no server of the pair is active. With 0, calls are neither held nor forwarded, "
+        "and a standby answers with status 503.",
     )
     is_disk_replicated: bool = setting(
         False,
         values.switch(),
-        "The provider replicates PostgreSQL's disk synchronously, so no synchronous replica is needed.",
+        "Declare that your provider replicates PostgreSQL's disk synchronously, so that no synchronous replica is "
+        "needed.",
     )
     database_capacity: int = setting(
         10_000_000_000,
         values.size(1_000_000, 10**15),
-        "Room for the database on PostgreSQL's disk, without the write-ahead log. Only an alert uses it.",
+        "Space available for the database on PostgreSQL's disk, not counting the write-ahead log. This value is used "
+        "only for an alert.",
     )
 
 
@@ -193,12 +221,14 @@ class Bounds:
     header_timeout_ms: int = setting(
         10_000,
         values.duration(100, _HOUR_MS),
-        "Time for a request's headers to arrive, counted from its first byte or from the connect.",
+        "Time allowed for a request's headers to arrive, counted from the request's first byte or from the opening of"
+        " the connection.",
     )
     body_timeout_ms: int = setting(
         60_000,
         values.duration(100, _HOUR_MS),
-        "Time for a request's body to arrive; also how long a client may go without reading any of its response.",
+        "Time allowed for a request's body to arrive. This is also how long a client may go without reading any of "
+        "its response.",
     )
     body_max: int = setting(
         6_356_992,
@@ -208,20 +238,22 @@ class Bounds:
     request_memory: int = setting(
         256_000_000,
         values.size(0, 1_000_000_000_000),
-        "Memory for all requests being received or served, beyond 16 kB per connection; at least body_max. Above it, "
-        "the request that has been arriving for longest gets ServiceUnavailable.",
+        "Memory for all requests that are being received or served, not counting the first 16 kB of each connection. "
+        "Must be at least body_max. When the memory runs out, the request that has been arriving for the longest time"
+        " gets ServiceUnavailable.",
     )
     answer_memory: int = setting(
         256_000_000,
         values.size(0, 1_000_000_000_000),
-        "Memory for the messages of receives and peeks, until clients have read them; at least 64MB are used. When it "
-        "is short, receives wait, and clients that have stopped reading are disconnected.",
+        "Memory that holds received and peeked messages until clients have read them. A value below 64 MB counts as "
+        "64 MB. When the memory runs short, receives wait, and clients that have stopped reading are disconnected.",
     )
     shed_after_ms: int = setting(
         5_000,
         values.duration(0, _HOUR_MS),
-        "How long a burst may last. Once a queue's calls have had to wait for this long without a break, those that "
-        "have waited for a second get RequestThrottled, or an empty answer if they are receives.",
+        "How long an overload may last before CQS rejects calls. Once a queue's calls have had to wait for this long "
+        "without a break, a call that has waited for one second gets RequestThrottled. A receive gets an empty "
+        "response instead.",
     )
     header_max: int = setting(
         16_384, values.size(1_000, 1_000_000), "Maximum size of a request's first line and headers together."
@@ -230,14 +262,16 @@ class Bounds:
     request_rate: int = setting(
         0,
         values.integer(0, 1_000_000),
-        "Maximum requests per second of one access key (auth = open: of one account); others get RequestThrottled. "
-        "0: no limit.",
+        "Maximum number of requests per second for each access key, or for each account if auth is open. Further "
+        "requests get RequestThrottled. 0 means no limit.",
     )
     request_burst: int = setting(
-        0, values.integer(0, 1_000_000), "Size of the burst that request_rate allows. 0: the requests of one second."
+        0,
+        values.integer(0, 1_000_000),
+        "Number of requests that request_rate allows in one burst. 0 means one second's worth of requests.",
     )
     polls_max: int = setting(
-        10_000, values.integer(1, 1_000_000), "Maximum number of waiting long polls of one account."
+        10_000, values.integer(1, 1_000_000), "Maximum number of long polls that one account may have waiting."
     )
     keep_alive_ms: int = setting(
         75_000, values.duration(0, 24 * _HOUR_MS), "How long an idle connection is kept open between requests."
@@ -258,36 +292,46 @@ class Listening:
     host: str = setting(
         "127.0.0.1,::1",
         values.text("host", pattern=r"[^\s,]+(,[^\s,]+)*", expects="host names or addresses, with commas between"),
-        "Where to listen: names or addresses, with commas between. The server's own URL has the first. 0.0.0.0 means "
-        "all IPv4 addresses, :: all IPv6 addresses. Without IPv6, a later ::1 or :: is left out.",
+        "Host names or addresses to listen on, separated by commas. The server's own URL uses the first entry. "
+        "0.0.0.0 means all IPv4 addresses, and :: means all IPv6 addresses. On a machine without IPv6, ::1 and :: are"
+        " skipped unless they come first.",
     )
-    port: int = setting(9324, values.integer(0, 65_535), "Port to listen on; 0 picks a free one and prints it.")
+    port: int = setting(
+        9324, values.integer(0, 65_535), "Port to listen on. With 0, the server picks a free port and prints it."
+    )
     is_open_to_network: bool = setting(
         False,
         values.switch(),
-        "Allow host to be a non-loopback address while auth is open: anyone who reaches the port may then do anything.",
+        "Allow host to be a non-loopback address while auth is open. Anyone who can reach the port may then do "
+        "anything.",
     )
     public_url: str = setting(
-        "", values.base_url(), "Base of the queue URLs that are returned. Empty: the host that the client used."
+        "",
+        values.base_url(),
+        "Base URL of the queue URLs that the server returns. If empty, queue URLs contain the host that the client "
+        "called.",
     )
     is_forwarded_trusted: bool = setting(
         True,
         values.switch(),
-        "Use X-Forwarded-Proto, -Host and -Port from any sender when building queue URLs and links. Never affects "
-        "authorization; for that, see trusted_proxies.",
+        "Use the headers X-Forwarded-Proto, -Host and -Port from any sender to build queue URLs and links. This "
+        "setting never affects authorization, which relies on trusted_proxies.",
     )
     origins: tuple[str, ...] = setting(
         _LOCAL_ORIGINS,
         values.origins(),
-        "Origins of web pages that may call the API (CORS); requests with any other Origin are refused. `:*` matches "
-        "any port. An open server also answers a GET for these hosts.",
+        "Origins of the web pages that may call the API (CORS). Requests with any other Origin header are refused. "
+        "`:*` matches any port. If auth is open, the server also answers GET requests addressed to these host names.",
     )
     tls_cert: str = setting(
         "",
         values.path("file", "the path of a PEM file"),
-        "Certificate chain (PEM file); enables HTTPS only. Reloaded on SIGHUP, or when its Secret is renewed.",
+        "Certificate chain (PEM file). With a certificate, the server speaks only HTTPS. The file is reloaded on "
+        "SIGHUP, and when its Kubernetes Secret is renewed.",
     )
-    tls_key: str = setting("", values.path("file", "the path of a PEM file"), "Unencrypted private key (PEM file).")
+    tls_key: str = setting(
+        "", values.path("file", "the path of a PEM file"), "Unencrypted private key of tls_cert (PEM file)."
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -297,43 +341,47 @@ class Storage:
     data_dir: str = setting(
         "~/.local/share/cqs",
         values.path("folder", "the path of a folder", is_needed=True),
-        "Directory of the SQLite database, the journal and the log of changes; created if missing.",
+        "Directory that holds the SQLite database, the journal and the log of changes. CQS creates the directory if "
+        "it is missing.",
     )
     mark_config_map: str = setting(
         "",
         values.text("name", pattern=r"[a-z0-9.-]*", expects="the name of a ConfigMap"),
-        "Kubernetes ConfigMap in which a pair or a cluster notes which store it has served, so that a new pod refuses "
-        "a lost store. The Helm chart sets it. Empty: only data_dir has that note.",
+        "Kubernetes ConfigMap in which a pair or a cluster records which store it has used, so that a new pod refuses"
+        " a store that has lost its data. The Helm chart sets this name. If empty, the record is kept only in "
+        "data_dir.",
     )
-    is_in_memory: bool = setting(False, values.switch(), "Keep everything in memory; nothing survives a restart.")
+    is_in_memory: bool = setting(False, values.switch(), "Keep everything in memory. Nothing survives a restart.")
     accept_data_loss: bool = setting(
         False,
         values.switch(),
-        "Serve from a store that can lose acknowledged messages: Cassandra that syncs periodically, PostgreSQL with "
-        "only asynchronous replicas, or SQLite in a folder of a virtual machine's host.",
+        "Allow a store that can lose acknowledged messages: Cassandra that syncs its commit log periodically, "
+        "PostgreSQL with only asynchronous replicas, or SQLite in a folder that a virtual machine shares with its "
+        "host.",
     )
     is_testing: bool = setting(
         False,
         values.switch(),
-        "Run a server for tests, in memory: POST /_cqs/reset empties it, and POST /_cqs/advance?seconds=N moves its "
-        "clock. purge_wait and console are off unless set.",
+        "Run an in-memory server for tests. POST /_cqs/reset empties the server, and POST /_cqs/advance?seconds=N "
+        "moves its clock forward. The settings purge_wait and console are off unless you set them.",
     )
     body_memory: int = setting(
         256_000_000,
         values.size(0, 1_000_000_000_000),
-        "Memory for message bodies, of which one queue takes two thirds at most; the others are read from the store "
-        "when they are received.",
+        "Memory for caching message bodies. One queue may use at most two thirds of this memory. Bodies that do not "
+        "fit are read from the store when they are received.",
     )
     cache_window: int = setting(
         120_000,
         values.integer(10, 1_000_000_000),
-        "Visible messages of a queue, or of each of its shards, that the cache holds. The others wait in the store. "
-        "Pools and fair queues are exempt.",
+        "Maximum number of visible messages that the cache holds for each queue, or for each shard of a queue. "
+        "Further messages wait in the store. The limit does not apply to pools and fair queues.",
     )
     is_leases: bool = setting(
         True,
         values.switch(),
-        "Store receives durably, so that messages in flight stay hidden, and counted, when the cache is lost.",
+        "Record receives in the store, so that messages in flight stay hidden and keep their receive counts if the "
+        "cache is lost.",
     )
 
 
@@ -350,49 +398,55 @@ class Behaviour:
     region: str = setting(
         Unset.REGION,
         values.text(pattern=r"[a-z0-9-]{1,32}", expects='a region such as "us-east-1"'),
-        "Region in queue ARNs. If it is not set and auth is open, a new queue gets the region of its client.",
+        "Region that appears in queue ARNs. If region is not set and auth is open, a new queue gets the region of the"
+        " client that creates it.",
     )
     account: str = setting(
         "000000000000",
         values.text(pattern=r"[0-9]{12}", expects="twelve digits"),
-        "Account of clients whose access key is not itself a twelve-digit account id.",
+        "Account id for clients whose access key is not itself a twelve-digit account id.",
     )
     queues: tuple[str, ...] = setting(
         (),
         values.listed(QUEUE_NAME.pattern, 'names of queues such as "orders" or "payments.fifo"'),
-        "Queues to create at startup, besides those that the file declares.",
+        "Queues to create at startup, in addition to the queues that the configuration file declares.",
     )
     template_parameters: tuple[str, ...] = setting(
         (),
         values.listed(r".+", 'values such as "Stage=dev"'),
         "Parameters of the CloudFormation template that `--config` names.",
     )
-    is_purge_wait: bool = setting(True, values.switch(), "Refuse to purge a queue twice within 60 s, as AWS does.")
+    is_purge_wait: bool = setting(
+        True, values.switch(), "Refuse to purge a queue twice within 60 seconds, as AWS does."
+    )
     is_recreate_wait: bool = setting(
-        False, values.switch(), "Refuse to create a queue within 60 s of deleting one with the same name, as AWS does."
+        False,
+        values.switch(),
+        "Refuse to create a queue within 60 seconds of deleting a queue with the same name, as AWS does.",
     )
     is_lenient_attributes: bool = setting(
         False,
         values.switch(),
-        "Let CreateQueue ignore and log unknown attributes, and accept without a warning the topic tags and policies "
+        "Make CreateQueue log and ignore unknown attributes. Also accept, without a warning, topic tags and policies "
         "that AWS refuses.",
     )
     is_auto_create: bool = setting(
         False,
         values.switch(),
-        "Create a missing queue when a caller who may create it sends, receives, asks for its URL, or reads or sets "
-        "its attributes. A name that ends in .fifo makes a FIFO queue with content-based deduplication. The `cqs` "
-        "commands create none this way.",
+        "Create a missing queue when a caller sends to it, receives from it, asks for its URL, or reads or sets its "
+        "attributes. The caller must be allowed to create the queue. A name that ends in .fifo makes a FIFO queue "
+        "with content-based deduplication. The `cqs` commands never create queues this way.",
     )
     retry_dedup: str = setting(
         "auto",
         values.choice("auto", "on", "off"),
-        "Let a send, publish or receive that an SDK retries take effect once. auto means on; `strict` turns it off.",
+        "Recognize an SDK's retry of a send, publish or receive, so that the call takes effect only once. auto means "
+        "on, unless `strict` is set.",
     )
     is_strict: bool = setting(
         False,
         values.switch(),
-        "Offer only AWS's actions; `retry_dedup`, PeekMessages and the other extensions are disabled.",
+        "Offer only the actions that AWS offers. This turns off `retry_dedup`, PeekMessages and the other extensions.",
     )
 
 
@@ -403,39 +457,43 @@ class Security:
     auth: str = setting(
         "open",
         values.choice("open", "signed", "enforced"),
-        "open: any credentials are accepted. signed: requests must be signed (Signature Version 4) with an access key "
-        "of this server, reach only the queues of its account, and obey any Deny in their policies. enforced: as "
-        "signed, and the policy of a queue or topic can also admit other accounts.",
+        "How requests are checked. With open, any credentials are accepted. With signed, a request must be signed "
+        "(Signature Version 4) with an access key of this server, reaches only the queues of the key's account, and "
+        "is subject to any Deny in their policies. With enforced, the policy of a queue or topic can also admit other"
+        " accounts.",
     )
     master_key: str = setting(
         "",
         values.text("keys", pattern=_MASTER_KEYS, expects="32 bytes in base64, or several such separated by commas",
                     is_secret=True),
-        "Encrypts access keys and the server's other secrets. With several, the first encrypts and any decrypts. "
-        "Empty: generated in data_dir. Servers that share a store need the same.",
+        "Key that encrypts access keys and the server's other secrets. If you give several keys, the first key "
+        "encrypts and any key can decrypt. If empty, CQS generates a key in data_dir. Servers that share a store need"
+        " the same key.",
     )  # fmt: skip
     is_encrypt_messages: bool = setting(
         False,
         values.switch(),
-        "Encrypt the new messages of all queues, and not only of those that ask for it. If the master key is lost, "
-        "the messages are gone. Once it has been on, it stays on, and the store needs that key.",
+        "Encrypt new messages in all queues, not only in queues that ask for encryption. If you lose the master key, "
+        "you lose the messages. Once this setting has been on, the store stays encrypted and needs that key; see "
+        "allow_plain_messages.",
     )
     is_allow_plain_messages: bool = setting(
         False,
         values.switch(),
-        "Stop encrypting all queues in a store that has had encrypt_messages on. Turn that setting off too.",
+        "Stop encrypting all queues in a store that has been used with encrypt_messages. You must also turn "
+        "encrypt_messages off.",
     )
     users_file: str = setting(
         "",
         values.path("file", "the path of a TOML file"),
-        "TOML file of users and access keys; edits take effect at startup, on SIGHUP, and when its Secret is renewed. "
-        "Must be readable by its owner "
-        "only.",
+        "TOML file that declares users and access keys. The file must be readable only by its owner. Edits take "
+        "effect at startup, on SIGHUP, and when the file's Kubernetes Secret is renewed.",
     )
     trusted_proxies: tuple[Network, ...] = setting(
         (),
         values.networks(),
-        "Proxies whose X-Forwarded-For, -Proto and -Host are trusted for policy conditions and signatures.",
+        "Proxies whose headers X-Forwarded-For, -Proto and -Host are trusted when CQS checks policy conditions and "
+        "signatures.",
     )
 
 
@@ -446,19 +504,25 @@ class Notifications:
     webhook_hosts: tuple[str, ...] = setting(
         (),
         values.hosts(),
-        "Hosts that webhooks may call: names, `*.domain`, `*`, addresses and networks. A private address needs its "
-        "network listed. Empty: none, or `localhost` if auth is open and host is loopback.",
+        "Hosts that webhooks may call, given as names, `*.domain`, `*`, addresses or networks. A private address is "
+        "allowed only if its network is listed. If empty, no host is allowed, except `localhost` when auth is open "
+        "and host is a loopback address.",
     )
     webhook_timeout_ms: int = setting(
-        15_000, values.duration(100, 300_000), "Time for a webhook's receiver to be reached and to answer."
+        15_000,
+        values.duration(100, 300_000),
+        "Time allowed for connecting to a webhook's receiver and getting its response.",
     )
     webhook_ca: str = setting(
-        "", values.path("file", "the path of a file"), "CA file for HTTPS webhooks, beside the system's authorities."
+        "",
+        values.path("file", "the path of a file"),
+        "CA file to trust for HTTPS webhooks, in addition to the system's certificate authorities.",
     )
     signing_cert_base_url: str = setting(
         "",
         values.base_url(),
-        "What SigningCertURL begins with, for SDKs that demand a host of AWS. Empty: the server's own URL.",
+        "Base URL of the SigningCertURL in notifications, for SDKs that accept only an AWS host there. If empty, CQS "
+        "uses the server's own URL.",
     )
 
 
@@ -467,10 +531,14 @@ class Logging:
     """Logging"""
 
     log_level: str = setting(
-        "info", values.choice("debug", "info", "warning", "error"), "Minimum level to log; debug logs every request."
+        "info",
+        values.choice("debug", "info", "warning", "error"),
+        "Lowest level that is logged. The level debug logs every request.",
     )
     log_format: str = setting(
-        "auto", values.choice("auto", "json", "text"), "auto: text on a terminal, otherwise one JSON object per line."
+        "auto",
+        values.choice("auto", "json", "text"),
+        "Format of the log. auto writes text to a terminal, and otherwise one JSON object per line.",
     )
 
 
@@ -484,36 +552,42 @@ class Monitoring:
         values.text(
             "token", pattern=r"[A-Za-z0-9._~+/=-]*", expects="letters, digits and . _ ~ + / = -", is_secret=True
         ),
-        "Bearer token that /metrics and /jmx require. Empty: a server that checks keys shows them only on its own "
-        "machine, to its own user and the user prometheus.",
+        "Bearer token that /metrics and /jmx require. If empty, a server that checks access keys shows these pages "
+        "only on its own machine, to the system user who runs the server and to the user prometheus.",
     )
     is_console: bool = setting(
         True,
         values.switch(),
-        "Serve the console at /ADMIN: from this machine only until a user has a password, then with a login.",
+        "Serve the web console at /ADMIN. Until a user has a password, the console is available only from this "
+        "machine. After that, the console requires a login.",
     )
     traces: str = setting(
         "off",
         values.choice("off", "otlp"),
-        "otlp: send OpenTelemetry traces to OTEL_EXPORTER_OTLP_ENDPOINT; needs the optional dependency otel.",
+        "With otlp, the server sends OpenTelemetry traces to OTEL_EXPORTER_OTLP_ENDPOINT. This needs the optional "
+        "dependency otel.",
     )
     reports_dir: str = setting(
         "",
         values.path("folder", "the path of a folder"),
-        "Directory of the audit reports that the console shows. Empty: reports in data_dir.",
+        "Directory of the audit reports that the console shows. If empty, CQS uses the directory `reports` in "
+        "data_dir.",
     )
     audit_url: str = setting(
         "",
         values.base_url(),
-        "URL of the port that `cqs audit stream --metrics-port` serves; the console shows its verdict.",
+        "URL at which `cqs audit stream --metrics-port` listens. The console shows the verdict of that audit.",
     )
     queue_series: int = setting(
         500,
         values.integer(0, 100_000),
-        "Maximum number of queues, and of topics, with their own metrics; the others are counted under _other.",
+        "Maximum number of queues that get their own metric series. The same limit applies to topics. The remaining "
+        "queues and topics are counted together under the name _other.",
     )
     queue_series_patterns: tuple[str, ...] = setting(
-        (), values.name_patterns(), "Names of queues for which half of queue_series is reserved."
+        (),
+        values.name_patterns(),
+        "Patterns of queue names. Half of queue_series is reserved for the queues that match.",
     )
 
 
@@ -524,23 +598,25 @@ class Journaling:
     journal: str = setting(
         "off",
         values.choice("off", "sampled", "full"),
-        "Record what happens to messages, for audits and replays.",
+        "Record what happens to messages in a journal, which audits and replays read. full records every message, and"
+        " sampled records a sample (see journal_sample).",
     )
     journal_dir: str = setting(
         "",
         values.path("folder", "the path of a folder"),
-        "Directory of the journal. Empty: journal in data_dir. in_memory needs it.",
+        "Directory of the journal. If empty, CQS uses the directory `journal` in data_dir. With in_memory, a journal "
+        "needs this setting.",
     )
     journal_url: str = setting(
         "",
         values.archive_url(),
-        "Bucket or existing shared directory to which closed journal files are uploaded. A bucket needs the optional"
-        " dependency s3, and the AWS_* variables.",
+        "Bucket or existing shared directory to which closed journal files are uploaded. A bucket needs the optional "
+        "dependency s3 and the AWS_* environment variables.",
     )
     journal_node: str = setting(
         "",
         values.text("name", pattern=r"[A-Za-z0-9._-]{0,64}", expects="up to 64 letters, digits, dots and dashes"),
-        "Name of this node in the journal. Empty: the host name.",
+        "Name of this node in the journal. If empty, CQS uses the host name.",
     )
     journal_sample: int = setting(
         100, values.integer(1, 1_000_000), "With journal = sampled, one message in this many is recorded."
@@ -551,12 +627,12 @@ class Journaling:
     journal_file_age_ms: int = setting(
         600_000,
         values.duration(1_000, 24 * _HOUR_MS),
-        "Age at which a journal file is closed. With journal_url, the default is 30s.",
+        "Age at which a journal file is closed. If journal_url is set, the default is 30 seconds.",
     )
     journal_max: int = setting(
         10_000_000_000,
         values.size(0, 1_000_000_000_000_000),
-        "Maximum disk space of closed journal files; beyond it the oldest are deleted.",
+        "Maximum disk space for closed journal files. Above this limit, the oldest files are deleted.",
     )
 
 

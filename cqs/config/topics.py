@@ -28,20 +28,32 @@ KEYS = {
     "name": Key(
         "", "Name of the topic; required.", "1 to 256 letters, digits, - and _, ending in .fifo for a FIFO topic"
     ),
-    "account": queues.KEYS["account"]._replace(help="Account that owns the topic. None: the setting account."),
+    "account": queues.KEYS["account"]._replace(help="Account that owns the topic. The default is the setting account."),
     "attributes": queues.KEYS["attributes"]._replace(help="Attributes, by their SNS names."),
     "tags": queues.KEYS["tags"]._replace(help="Tags of the topic."),
     "subscription": Key("", "Its subscriptions.", "tables with the following keys"),
 }
 SUBSCRIPTION_KEYS = {
-    "queue": Key("", "Queue of the topic's account, declared or existing already.", "the name of a queue"),
-    "url": Key("", "Webhook, in place of queue. One of the two is required.", "an http or https URL"),
-    "filter": Key("", "Filter policy; an empty one removes it.", "a table, or JSON in quotes"),
-    "filter_on": Key("attributes", "What filter is matched against.", " or ".join(FILTER_SCOPES)),
+    "queue": Key(
+        "",
+        "Queue to subscribe. It must belong to the topic's account, and be declared or already exist.",
+        "the name of a queue",
+    ),
+    "url": Key("", "URL of a webhook to subscribe. Give either queue or url.", "an http or https URL"),
+    "filter": Key("", "Filter policy. An empty value removes the policy.", "a table, or JSON in quotes"),
+    "filter_on": Key(
+        "attributes", "Part of the message that the filter is matched against.", " or ".join(FILTER_SCOPES)
+    ),
     "raw": Key("false", "Delivers body and attributes as published, without the envelope.", "true or false"),
-    "dead_letter": Key("", 'Gets what the subscriber does not take; "" removes it.', "the name of a queue"),
-    "delivery_policy": Key("", "DeliveryPolicy of a webhook; an empty one removes it.", "a table, or JSON in quotes"),
-    "optional": Key("false", "If the server refuses this subscription, it warns and starts.", "true or false"),
+    "dead_letter": Key(
+        "", "Queue for messages that the subscriber refuses. An empty value removes this option.", "the name of a queue"
+    ),
+    "delivery_policy": Key(
+        "", "DeliveryPolicy of a webhook. An empty value removes the policy.", "a table, or JSON in quotes"
+    ),
+    "optional": Key(
+        "false", "If the server refuses this subscription, it logs a warning and starts anyway.", "true or false"
+    ),
 }
 WEBHOOK_URL = re.compile(r"https?://\S+")
 _SCOPE = re.compile("|".join(FILTER_SCOPES))

@@ -7,19 +7,21 @@ from spark_jobs.common.arguments import whole_number
 
 EXIT_CODE = 4
 _LIMITS = {
-    "min_rate": ("rate", "the messages sent a second"),
-    "max_errors": ("errors", "the failed calls"),
-    "max_backlog": ("backlog", "the messages that wait at one time"),
-    "max_p99_ms": ("slowest_p99_ms", "the p99 latency of each action but the receive"),
-    "max_wait_ms": ("wait_p99_ms", "the p99 time from send to receive"),
+    "min_rate": ("rate", "minimum number of messages sent per second"),
+    "max_errors": ("errors", "maximum number of failed calls"),
+    "max_backlog": ("backlog", "maximum number of messages waiting at one time"),
+    "max_p99_ms": ("slowest_p99_ms", "maximum p99 latency of each action except receives, in milliseconds"),
+    "max_wait_ms": ("wait_p99_ms", "maximum p99 time from send to receive, in milliseconds"),
 }
 
 
 def add_limit_arguments(parser: argparse.ArgumentParser) -> None:
     group = parser.add_argument_group("limits", f"A run that is proven but breaks a limit exits with {EXIT_CODE}.")
-    group.add_argument("--must-keep-up", action="store_true", help="neither server nor generator may fall behind")
+    group.add_argument(
+        "--must-keep-up", action="store_true", help="fail if the server or the load generator falls behind"
+    )
     for name, (_, text) in _LIMITS.items():
-        group.add_argument(_to_flag(name), type=whole_number(0), metavar="N", help=f"limit of {text}")
+        group.add_argument(_to_flag(name), type=whole_number(0), metavar="N", help=text)
 
 
 def list_broken_limits(options: argparse.Namespace, run: Performance, pace: Pace) -> list[str]:

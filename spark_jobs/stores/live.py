@@ -52,27 +52,29 @@ def add_window_arguments(parser: argparse.ArgumentParser) -> None:
             f"--{name}",
             type=parse_time,
             metavar="TIME",
-            help=f"audit running servers {name} this time: 2026-11-29T06:00:00Z, or 8h = 8 hours ago (default: {text})",
+            help=f"audit running servers {name} this time, such as 2026-11-29T06:00:00Z, or 8h for 8 hours ago "
+            f"(default: {text})",
         )
     parser.add_argument(
         "--margin-ms",
         type=whole_number(0),
         default=MARGIN_MS,
-        help=f"how much later than it happened an event may be written (default: {MARGIN_MS})",
+        help=f"how many milliseconds may pass between an event and its journal entry (default: {MARGIN_MS})",
     )
     parser.add_argument(
         "--retention",
         type=parse_span,
         default=RETENTION_MS,
         metavar="SPAN",
-        help="the longest retention period that any queue had: journal files that are further from the window are not "
-        "read (default: 14d, the longest possible)",
+        help="the longest retention period that any queue had; journal files that are further than this from the "
+        "audited period are not read (default: 14d, the longest possible)",
     )
     parser.add_argument(
         "--fetch",
         default="",
         metavar="COMMAND",
-        help="command that fetches other machines' journals after reading the store: 'rsync -a api-2:…/journal/ api-2'",
+        help="command that fetches the journals of other machines after the store has been read, such as 'rsync -a "
+        "api-2:…/journal/ api-2'",
     )
 
 

@@ -19,30 +19,49 @@ def add_store_arguments(parser: argparse.ArgumentParser, *, has_data_dir: bool =
     `--data-dir`."""
     stores = parser.add_mutually_exclusive_group()
     about = (
-        "reconcile with the SQLite store in this data directory" if has_data_dir else "only for python -m spark_jobs"
+        "compare the journal with the SQLite store in this data directory"
+        if has_data_dir
+        else "only for python -m spark_jobs"
     )
     stores.add_argument("--data-dir", default="", help=about)
-    stores.add_argument("--cassandra", metavar="HOST[:PORT]", help="reconcile with the Cassandra of a cluster")
     stores.add_argument(
-        "--postgres", metavar="URL", help="reconcile with a pair's PostgreSQL (libpq's URL or key=value)"
+        "--cassandra", metavar="HOST[:PORT]", help="compare the journal with the messages in a cluster's Cassandra"
+    )
+    stores.add_argument(
+        "--postgres",
+        metavar="URL",
+        help="compare the journal with the messages in a pair's PostgreSQL (a libpq URL or key=value string)",
     )
     parser.add_argument(
         "--all-nodes",
         action="store_true",
-        help="the journals of all nodes are named, so none can explain what is missing (implied by --data-dir)",
+        help="declare that you named the journals of all nodes, so no other node can account for a missing message "
+        "(implied by --data-dir)",
     )
     parser.add_argument("--keyspace", default="cqs", help="keyspace of the cluster (default: cqs)")
-    parser.add_argument("--postgres-schema", default="cqs", metavar="NAME", help="schema of the pair (default: cqs)")
+    parser.add_argument(
+        "--postgres-schema", default="cqs", metavar="NAME", help="PostgreSQL schema of the pair (default: cqs)"
+    )
     parser.add_argument("--cassandra-user", default="", metavar="USER", help="user name for Cassandra")
-    parser.add_argument("--cassandra-password-file", default="", metavar="FILE", help="file that contains the password")
+    parser.add_argument(
+        "--cassandra-password-file", default="", metavar="FILE", help="file that contains the Cassandra password"
+    )
     parser.add_argument(
         "--cassandra-reader",
         choices=("connector", "driver"),
         default="connector",
-        help="Spark's connector (default), or Python's driver, which keeps within guardrails and tombstone limits",
+        help="how to read Cassandra: with Spark's connector (default), or with the Python driver, which stays "
+        "within guardrails and tombstone limits",
     )
-    parser.add_argument("--cassandra-tls-ca", default="", metavar="FILE", help="for the driver: use TLS, with this CA")
-    parser.add_argument("--cassandra-tls-cert", default="", metavar="FILE", help="its client certificate and key (PEM)")
+    parser.add_argument(
+        "--cassandra-tls-ca", default="", metavar="FILE", help="CA file with which the Python driver connects over TLS"
+    )
+    parser.add_argument(
+        "--cassandra-tls-cert",
+        default="",
+        metavar="FILE",
+        help="client certificate and key for the Python driver (PEM file)",
+    )
 
 
 def warn_of_store_options(parser: argparse.ArgumentParser, options: argparse.Namespace) -> None:

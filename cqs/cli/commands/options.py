@@ -11,8 +11,8 @@ from cqs.config.schema import Setting, sections
 from cqs.config.settings import Config, settings
 
 _FILE_HELP = (
-    "TOML file with settings, queues and topics, a CloudFormation template, elasticmq.conf or goaws.yaml; also "
-    "CQS_CONFIG."
+    "TOML file with settings, queues and topics. A CloudFormation template, elasticmq.conf or goaws.yaml works "
+    "too. [default: CQS_CONFIG]"
 )
 _USUAL_SETTINGS = ("port", "data_dir")
 

@@ -17,7 +17,9 @@ from cqs.util.json_syntax import check_policies, find_mistake
 from cqs.util.text import BYTES_MAX, decode, read_all, read_bytes, read_lines
 
 STDIN, STDIN_NAME = "-", "standard input"
-ATTRIBUTE_HELP = "For example VisibilityTimeout=5m, Policy=file://policy.json, or Policy=- for standard input."
+ATTRIBUTE_HELP = (
+    "A queue attribute, such as VisibilityTimeout=5m, Policy=file://policy.json, or Policy=- for standard input."
+)
 MESSAGE_BYTES_MAX = 8 << 20
 """The most that is read for one message. It leaves room for the largest in JSON's escapes, which take six bytes."""
 WORDS_AHEAD = 1_000_000

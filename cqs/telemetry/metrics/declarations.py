@@ -78,27 +78,32 @@ def _seconds(name: str, help_text: str, *labels: str, bounds: tuple[float, ...])
 QUEUE_COUNTERS: dict[str, Metric] = {
     "sent": _of_queue("messages_sent", "Messages sent.", "NumberOfMessagesSent"),
     "received": _of_queue(
-        "messages_received", "Messages delivered to receivers; each delivery counts.", "NumberOfMessagesReceived"
+        "messages_received",
+        "Messages delivered to receivers. Each delivery of a message counts.",
+        "NumberOfMessagesReceived",
     ),
-    "redelivered": _of_queue("messages_redelivered", "Deliveries after a message's first from this queue."),
+    "redelivered": _of_queue("messages_redelivered", "Deliveries of messages that this queue had delivered before."),
     "deleted": _of_queue("messages_deleted", "Messages deleted by receivers.", "NumberOfMessagesDeleted"),
     "empty_receives": _of_queue(
         "empty_receives", "Receives that returned no message, including long polls.", "NumberOfEmptyReceives"
     ),
     "deduplicated": _of_queue(
         "messages_deduplicated",
-        "Sends that were duplicates by deduplication id (only FIFO queues).",
+        "Sends that repeated an earlier deduplication id (only FIFO queues).",
         "NumberOfDeduplicatedSentMessages",
     ),
-    "refused": _of_queue("messages_refused", "Messages refused because the queue was at its `cqs:max-messages`."),
+    "refused": _of_queue(
+        "messages_refused", "Messages refused because the queue had reached its `cqs:max-messages` limit."
+    ),
     "from_store": _of_queue(
         "messages_from_store", "Messages received from the store because the cache was unavailable (fallback)."
     ),
     "bodies_from_store": _of_queue(
-        "bodies_from_store", "Messages taken from the cache whose body was only in the store."
+        "bodies_from_store", "Messages received from the cache whose body had to be read from the store."
     ),
     "given_back": _of_queue(
-        "messages_given_back", "Messages made visible again, uncounted, because the receiver had disconnected."
+        "messages_given_back",
+        "Messages made visible again because the receiver had disconnected. Their receive count does not rise.",
     ),
     "hidden": _of_queue("visibility_changes", "Visibility timeouts changed by receivers."),
     "revealed": _of_queue(
@@ -114,22 +119,23 @@ QUEUE_COUNTERS: dict[str, Metric] = {
 
 TOPIC_COUNTERS: dict[str, Metric] = {
     "published": _of_topic(
-        "messages_published", "Messages published, without duplicates.", word="NumberOfMessagesPublished"
+        "messages_published", "Messages published, not counting duplicates.", word="NumberOfMessagesPublished"
     ),
-    "deduplicated": _of_topic("messages_deduplicated", "Publishes that were duplicates by deduplication id."),
+    "deduplicated": _of_topic("messages_deduplicated", "Publishes that repeated an earlier deduplication id."),
     "unmatched": _of_topic("messages_unmatched", "Published messages that matched no subscription."),
 }
 """The counters of a topic, by the field of `TopicStats` that feeds them."""
 TOPIC_COPIES = _of_topic(
     "copies",
-    "Copies for matching subscriptions: delivered; or, if refused, dead_lettered, kept or dropped. A webhook's is "
-    "first queued, and retried after each failed call but the last.",
+    "Copies of published messages for matching subscriptions. The outcome is delivered or, for a refused copy, "
+    "dead_lettered, kept or dropped. A webhook's copy also counts as queued, and as retried after each failed "
+    "call except the last.",
     "outcome",
 )
 TOPIC_KEPT = _declare(
     "cqs_topic_kept_copies",
     Kind.GAUGE,
-    "Kept copies that wait to be sent again to a subscription of the topic (only topics that have some).",
+    "Refused copies that are kept until they are sent to their subscription again (only topics that have some).",
     labels=TOPIC_LABELS,
     scope=Scope.SHARED,
 )
@@ -142,13 +148,14 @@ MESSAGE_SIZE = _declare(
 MESSAGE_TIME_BOUNDS = (0.01, 0.05, 0.25, 1.0, 5.0, 15.0, 60.0, 300.0, 900.0, 3_600.0, 14_400.0, 86_400.0)
 MESSAGE_WAIT = _seconds(
     "message_wait",
-    "Time from send to first receive, without any delay. A dead letter waits from its arrival.",
+    "Time from a message's send to its first receive, not counting a delivery delay. In a dead-letter queue, the "
+    "time counts from the message's arrival.",
     *QUEUE_LABELS,
     bounds=MESSAGE_TIME_BOUNDS,
 )
 MESSAGE_PROCESSING = _seconds(
     "message_processing",
-    "Time from a receive to the delete with its receipt handle. Pops are not counted.",
+    "Time from a message's receive to its delete with the same receipt handle. Pops are not counted.",
     *QUEUE_LABELS,
     bounds=MESSAGE_TIME_BOUNDS,
 )
@@ -164,7 +171,8 @@ QUEUE_DELAYED = _depth(
 )
 QUEUE_OLDEST = _depth(
     "oldest_message_age_seconds",
-    "Age of the oldest visible or in-flight message, however often it was received. 0 = none.",
+    "Age of the oldest visible or in-flight message, however often it was received. The value is 0 if there is no"
+    " such message.",
     "ApproximateAgeOfOldestMessage",
 )
 QUEUE_RETENTION = _depth("retention_seconds", "Retention period of the queue.")
@@ -180,44 +188,52 @@ QUEUE_NOISY = _depth(
 )
 POOL_TENANTS = _depth("pool_ready_tenants", "Tenants that are waiting for their turn (only pools).")
 POOL_ZONES = _depth(
-    "pool_ready_zones", "Zones that are waiting for their turn, also those of paused tenants (only pools)."
+    "pool_ready_zones", "Zones that are waiting for their turn, including the zones of paused tenants (only pools)."
 )
 POOL_PAUSED = _depth("pool_paused_tenants", "Paused tenants of a pool.")
 TENANT_VISIBLE = _depth(
     "pool_tenant_messages_visible",
-    "Visible messages of a pool's ten largest tenants, counted about every 15 s. Only for scrapes that are "
-    "local or have metrics_token.",
+    "Visible messages of each of a pool's ten largest tenants, counted about every 15 seconds. Only a scrape that"
+    " is local or presents metrics_token gets this metric.",
     labels=TENANT_LABELS,
 )
 TENANT_OLDEST = _depth(
     "pool_tenant_oldest_message_age_seconds",
-    "Longest time that a message of such a tenant has been visible; a lower bound if it has over 16 zones.",
+    "Longest time that a message has been visible, for each of a pool's ten largest tenants. For a tenant with "
+    "more than 16 zones, the value is a lower bound.",
     labels=TENANT_LABELS,
 )
 POOL_RANKED = _depth(
     "pool_tenant_ranking_complete",
-    "0 if large tenants may be missing: there are too many for one count, or they can't be listed (only pools).",
+    "0 if the ten largest tenants may be incomplete, because the pool has too many tenants to count at once or "
+    "they can't be listed. Otherwise 1 (only pools).",
 )
 SHARD_GAUGES: dict[str, Metric] = {
-    "wanted": _depth("shards_wanted", "Shards that the load asks for, also above the cap (only sharded queues)."),
-    "writable": _depth("shards_writable", "Shards that take sends (only sharded queues)."),
-    "readable": _depth("shards_readable", "Shards that are read: writable or draining (only sharded queues)."),
+    "wanted": _depth(
+        "shards_wanted", "Shards that the load needs, even if cqs:shards allows fewer (only sharded queues)."
+    ),
+    "writable": _depth("shards_writable", "Shards that accept sends (only sharded queues)."),
+    "readable": _depth(
+        "shards_readable", "Shards that serve receives, whether they are writable or draining (only sharded queues)."
+    ),
     "is_at_cap": _depth(
         "shards_at_cap", "1 if the load needs more shards than cqs:shards allows (only sharded queues)."
     ),
     "needs_servers": _depth("shards_need_servers", "1 if the load needs more shards than there are Redis servers."),
 }
 """The gauges of a sharded queue, by the field of `Scale` that feeds them."""
-QUEUE_DEAD_LETTER = _depth("dead_letter_queue", "1 for the dead-letter queue of another queue or of a subscription.")
-QUEUE_ARCHIVE = _depth("archive_queue", "1 for queues that are the archive of another queue, and get no dead letters.")
+QUEUE_DEAD_LETTER = _depth(
+    "dead_letter_queue", "1 if the queue is the dead-letter queue of another queue or of a subscription."
+)
+QUEUE_ARCHIVE = _depth("archive_queue", "1 if the queue is the archive of another queue and gets no dead letters.")
 QUEUE_PAUSED = _depth(
     "queue_paused",
     "1 while the queue is paused. If queue_series is used up, 20 more paused queues still get this series.",
 )
 QUEUE_HELD_BACK = _depth(
     "queue_held_back",
-    "1 while a limit holds the queue back (only limits that are set). The label limit is rate, concurrency, backoff or "
-    "max-messages, or cache while a rate or a concurrency can't be counted.",
+    "1 while a limit holds the queue back (only limits that are set). The label limit is rate, concurrency, "
+    "backoff or max-messages. The label is cache while CQS can't count the rate or the concurrency.",
     labels=(*QUEUE_LABELS, "limit"),
 )
 QUEUE_STALLED = _declare(
@@ -230,7 +246,7 @@ QUEUE_STALLED = _declare(
 QUEUE_FAILING = _declare(
     "cqs_messages_failing",
     Kind.GAUGE,
-    "Messages, or FIFO groups, that keep failing in this node's sample (only queues that have any). "
+    "Messages or FIFO groups that keep failing, among those that this node samples (only queues that have any). "
     "If queue_series is used up, 20 more queues still get this series.",
     labels=QUEUE_LABELS,
 )
@@ -254,42 +270,46 @@ DATABASE_SIZE = _declare(
 DATABASE_CAPACITY = _declare(
     "cqs_database_capacity_bytes",
     Kind.GAUGE,
-    "The setting database_capacity (only with PostgreSQL).",
+    "Value of the setting database_capacity (only with PostgreSQL).",
     scope=Scope.SHARED,
 )
 DISK_SIZE = _declare(
     "cqs_disk_size_bytes", Kind.GAUGE, "Size of the file system that holds the SQLite files.", scope=Scope.SHARED
 )
 DISK_FREE = _declare(
-    "cqs_disk_free_bytes", Kind.GAUGE, "Space on that file system that the server may still use.", scope=Scope.SHARED
+    "cqs_disk_free_bytes",
+    Kind.GAUGE,
+    "Space that the server may still use on the file system that holds the SQLite files.",
+    scope=Scope.SHARED,
 )
 BACKUP_AGE = _declare(
     "cqs_backup_age_seconds",
     Kind.GAUGE,
-    "Age of the last complete copy made by cqs backup; infinite if there is none (only with SQLite).",
+    "Age of the last complete backup made by cqs backup. The value is infinite if there is no backup (only with "
+    "SQLite).",
     scope=Scope.SHARED,
 )
 REPAIR_AGE = _declare(
     "cqs_repair_age_seconds",
     Kind.GAUGE,
-    "Age of Cassandra's last complete incremental repair, or of a keyspace younger than two days that has had none; "
-    "infinite if none was found, NaN if it is unknown, and 0 with one copy.",
+    "Age of Cassandra's last complete incremental repair. Without a repair, the value is the keyspace's age for "
+    "two days, and then infinite. The value is NaN if the age is unknown, and 0 if the keyspace has one replica.",
     scope=Scope.SHARED,
 )
 CERTIFICATE_EXPIRY = _declare(
     "cqs_certificate_expiry_timestamp_seconds",
     Kind.GAUGE,
-    "When the TLS certificate that new connections get expires, in Unix time.",
+    "Unix time at which the TLS certificate for new connections expires.",
 )
 UNRESOLVED_NAMES = _declare(
     "cqs_unresolved_names",
     Kind.GAUGE,
-    "Names of databases, Redis servers and other servers of a pair whose last look-up has failed.",
+    "Host names of databases, Redis servers and other servers of a pair whose last lookup failed.",
 )
 JOURNAL_MISSING = _declare(
     "cqs_journal_missing_events_total",
     Kind.COUNTER,
-    "Events that are missing in this node's event journal; above 0, an audit is unproven.",
+    "Events that are missing from this node's event journal. If any are missing, an audit's verdict is unproven.",
 )
 JOURNAL_UPLOAD_LAG = _declare(
     "cqs_journal_upload_lag_seconds",
@@ -299,7 +319,7 @@ JOURNAL_UPLOAD_LAG = _declare(
 JOURNAL_UPLOAD_PENDING = _declare(
     "cqs_journal_upload_pending_bytes",
     Kind.GAUGE,
-    "Size of the closed journal files that wait for their upload; the same for all workers of a server.",
+    "Size of the closed journal files that are waiting to be uploaded. All workers of a server report the same value.",
 )
 
 _CALL_BOUNDS = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0, 20.0)
@@ -308,25 +328,29 @@ _STORE_BOUNDS = (0.0001, 0.00025, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 
 REQUESTS = _declare(
     "cqs_requests_total",
     Kind.COUNTER,
-    "API calls by action (none: no known action was named) and error code; ok = success.",
+    "API calls by action and error code. The code ok means success. The action none means that the request named "
+    "no known action.",
     labels=("action", "code"),
 )
 RETRIES = _declare(
     "cqs_retries_recognized_total",
     Kind.COUNTER,
-    "Messages in retries that were answered from their first attempt, in batches too. "
-    "SendMessage also counts the copies of a publish, but no FIFO messages.",
+    "Messages in SDK retries, including batches, that got the result of the first attempt. SendMessage also "
+    "counts the copies of a publish, but does not count FIFO messages.",
     labels=("action",),
 )
 REQUEST_SECONDS = _seconds(
-    "request_duration", "From reading a request to having its response; includes long polls.", "action",
+    "request_duration",
+    "Time from reading a request until its response is ready, including the wait of a long poll.",
+    "action",
     bounds=_CALL_BOUNDS,
 )  # fmt: skip
 CACHE_SECONDS = _seconds("cache_duration", "Duration of successful calls to the cache.", "call", bounds=_CACHE_BOUNDS)
 CACHE_ERRORS = _declare("cqs_cache_errors_total", Kind.COUNTER, "Failed calls to the cache.", labels=("call",))
 STORE_SECONDS = _seconds(
     "store_duration",
-    "Duration of successful calls to the store, including the wait for the commit. Concurrent requests may share one.",
+    "Duration of successful calls to the store, including the wait for the commit. Concurrent requests may share "
+        "one call.",
     "call",
     bounds=_STORE_BOUNDS,
 )  # fmt: skip
@@ -334,8 +358,8 @@ STORE_ERRORS = _declare("cqs_store_errors_total", Kind.COUNTER, "Failed calls to
 STORE_SATURATION = _declare(
     "cqs_store_saturation_ratio",
     Kind.GAUGE,
-    "Share of about the last 5 s in which calls were held back for Cassandra. It is 0 with other stores, in an "
-    "outage, and while the node's own event loop is late.",
+    "Share of roughly the last 5 seconds in which calls had to wait for Cassandra. The value is 0 with other "
+    "stores, during an outage, and while the node's own event loop is running late.",
 )
 COMMIT_JOBS = _declare(
     "cqs_commit_jobs", Kind.HISTOGRAM, "Number of writes in one commit (not with Cassandra).",
@@ -343,7 +367,7 @@ COMMIT_JOBS = _declare(
 )  # fmt: skip
 COMMIT_WAIT = _seconds(
     "commit_wait",
-    "How long the first write of a commit waited for it to start (not with Cassandra).",
+    "How long the first write of a commit waited for the commit to start (not with Cassandra).",
     bounds=_STORE_BOUNDS,
 )
 COMMIT_SECONDS = _seconds(
@@ -356,18 +380,21 @@ FILL_SECONDS = _seconds(
     bounds=(0.001, 0.01, 0.1, 0.5, 1.0, 5.0, 20.0, 60.0),
 )
 DUE_LAG = _seconds(
-    "due_lag", "Lag in making messages visible after their delay or visibility timeout.",
+    "due_lag", "How late messages become visible after their delay or visibility timeout has ended.",
     bounds=(0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1.0, 5.0),
 )  # fmt: skip
 SWEEP_FOUND = _declare(
     "cqs_sweep_found_messages_total",
     Kind.COUNTER,
-    "Messages that this node's sweeps found only in the store and restored; should be 0.",
+    "Messages that this node's sweeps found in the store but not in the cache, and restored. The value should be 0.",
 )
 TROUBLE = _declare(
-    "cqs_trouble", Kind.GAUGE, "1 for each problem that /ready lists; reason is its first text.", labels=("reason",)
+    "cqs_trouble",
+    Kind.GAUGE,
+    "1 for each problem that /ready lists. The label reason holds the text with which the problem first appeared.",
+    labels=("reason",),
 )
-DIRTY = _declare("cqs_dirty_shards", Kind.GAUGE, "Queues served from the store until their cache is repaired.")
+DIRTY = _declare("cqs_dirty_shards", Kind.GAUGE, "Queues that are served from the store until their cache is repaired.")
 MARKED = _declare(
     "cqs_marked_shards",
     Kind.GAUGE,
@@ -379,11 +406,11 @@ STORE_TROUBLE = _declare(
     "1 while this node's heartbeats do not reach Cassandra or PostgreSQL.",
 )
 ACTIVE = _declare("cqs_active", Kind.GAUGE, "1 on the active server of a pair, 0 on a standby.")
-STANDBYS = _declare("cqs_standby_servers", Kind.GAUGE, "Standbys of a pair that could take over.")
+STANDBYS = _declare("cqs_standby_servers", Kind.GAUGE, "Standby servers of a pair that could take over.")
 SYNCHRONOUS_REPLICA = _declare(
     "cqs_synchronous_replica",
     Kind.GAUGE,
-    "1 while commits wait for a replica, or disk_replicated is set (only with PostgreSQL).",
+    "1 while commits wait for a synchronous replica, or if disk_replicated is set (only with PostgreSQL).",
 )
 CALLS_HELD = _declare("cqs_calls_held", Kind.GAUGE, "Calls that wait for a pair's active server.")
 CALLS_FORWARDED = _declare(
@@ -392,83 +419,95 @@ CALLS_FORWARDED = _declare(
 TAKEOVERS = _declare(
     "cqs_takeovers_total",
     Kind.COUNTER,
-    "How often any server has become active; the same on all of them (only with PostgreSQL).",
+    "Number of times that any server has become active. All servers report the same value (only with PostgreSQL).",
 )
 STORE_LOST = _declare(
     "cqs_store_hosts_lost",
     Kind.GAUGE,
-    "Unreachable Cassandra hosts, of all data centres, as far as this node's driver knows.",
+    "Cassandra hosts, in any data centre, that this node's driver considers unreachable.",
 )
 CACHE_SERVERS = _declare(
     "cqs_cache_servers",
     Kind.GAUGE,
-    "Listed Redis servers of this node's data centre: `in`, or `out` while the others serve their queues.",
+    "Redis servers in the list of this node's data centre. The state is `in` for a server in use, and `out` while"
+    " other servers serve its queues.",
     labels=("state",),
 )
 CACHE_MEMORY = _declare(
     "cqs_cache_memory_ratio",
     Kind.GAUGE,
-    "Used share of a Redis server's maxmemory, or without one of its machine's memory; 0 while it is not connected. "
-    "Evictable keys count as free.",
+    "Memory that a Redis server uses, as a share of its maxmemory, or of its machine's memory if maxmemory is not"
+    " set. Evictable keys count as free. The value is 0 while the server is not connected.",
     labels=("server",),
 )
 CACHE_TROUBLE = _declare(
     "cqs_cache_servers_in_trouble",
     Kind.GAUGE,
-    "Redis servers that are unreachable, misconfigured, full or slow, and not taken out.",
+    "Redis servers that are unreachable, misconfigured, full or slow, and have not been taken out of use.",
 )
 
 WAITERS = _declare("cqs_waiting_receives", Kind.GAUGE, "Long polls waiting for messages.")
 CONNECTIONS = _declare("cqs_connections", Kind.GAUGE, "Open client connections.")
 REQUEST_BYTES = _declare(
-    "cqs_request_bytes", Kind.GAUGE, "Bytes of requests being received or served, beyond 16 kB per connection."
+    "cqs_request_bytes",
+    Kind.GAUGE,
+    "Bytes of requests being received or served, not counting the first 16 kB of each connection.",
 )
 CROWDED_OUT = _declare(
     "cqs_requests_crowded_out_total",
     Kind.COUNTER,
-    "Requests rejected because request_memory was exceeded; should be 0.",
+    "Requests rejected because request_memory was exceeded. The value should be 0.",
 )
 CALLS_WAITING = _declare("cqs_waiting_calls", Kind.GAUGE, "Calls that wait to begin because the node is at capacity.")
 CALLS_SHED = _declare(
     "cqs_calls_shed_total",
     Kind.COUNTER,
-    "Calls refused with 429, and receives answered empty, because of overload; should be 0.",
+    "Calls refused with status 429, and receives answered without messages, because of overload. The value should"
+    " be 0.",
 )
 CALLS_PIPELINED = _declare(
-    "cqs_calls_pipelined_total", Kind.COUNTER, "Sends, receives and deletes that were answered on the fast path."
+    "cqs_calls_pipelined_total",
+    Kind.COUNTER,
+    "Small sends, receives and deletes that arrived together and were served as one batch (the fast path).",
 )
 PIPELINE_FAILURES = _declare(
     "cqs_pipeline_failures_total",
     Kind.COUNTER,
-    "Unexpected errors on the fast path, after which calls were served one by one; should be 0.",
+    "Unexpected errors on the fast path, after which calls were served one by one. The value should be 0.",
 )
 UNREAD_BYTES = _declare("cqs_unread_answer_bytes", Kind.GAUGE, "Bytes of responses that clients have not read yet.")
 CUT_OFF = _declare(
     "cqs_unread_answers_cut_off_total",
     Kind.COUNTER,
-    "Clients disconnected because they did not read their responses; should be 0.",
+    "Clients disconnected because they did not read their responses. The value should be 0.",
 )
 HIT_RATIO = _declare(
     "cqs_cache_hit_ratio",
     Kind.GAUGE,
-    "Share of received messages that the cache served in the last ten minutes; 1 = all.",
+    "Share of received messages that the cache served in the last ten minutes, from 0 to 1.",
 )
 LOOP_LAG = _seconds(
     "event_loop_lag", "How late the event loop runs a timer.",
     bounds=(0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0),
 )  # fmt: skip
-WORKERS = _declare("cqs_workers", Kind.GAUGE, "Worker processes. A scrape omits those that do not respond within 3 s.")
-QUEUE_SERIES = _declare("cqs_queue_series", Kind.GAUGE, "Queues with series of their own.")
-NODES = _declare("cqs_nodes", Kind.GAUGE, "Live nodes of this data centre, by their heartbeats; each worker is a node.")
+WORKERS = _declare(
+    "cqs_workers",
+    Kind.GAUGE,
+    "Number of worker processes. A scrape omits workers that do not respond within 3 seconds.",
+)
+QUEUE_SERIES = _declare("cqs_queue_series", Kind.GAUGE, "Queues that have their own metric series.")
+NODES = _declare(
+    "cqs_nodes", Kind.GAUGE, "Nodes of this data centre that are sending heartbeats. Each worker counts as a node."
+)
 LEADER = _declare("cqs_leader", Kind.GAUGE, "1 if this node is the leader.")
 COUNTERS_START = _declare(
     "cqs_counters_start_timestamp_seconds",
     Kind.GAUGE,
-    "When the counters began at 0, in Unix time: at the start, and in a pair at each takeover.",
+    "Unix time at which the counters began at 0. They begin when the server starts, and in a pair at each takeover.",
 )
 BUILD_INFO = _declare(
     "cqs_build_info",
     Kind.GAUGE,
-    "Always 1; the labels name the versions and backends.",
+    "Always 1. The labels name the versions and backends.",
     labels=("version", "python", "store", "cache"),
 )

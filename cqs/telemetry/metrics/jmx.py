@@ -109,30 +109,34 @@ def _messages(facts: Facts) -> int:
 
 
 QUEUE_ATTRIBUTES: tuple[Attribute, ...] = (
-    Attribute("CacheHitRatio", "Share of received messages that the cache served; 1 = all.",
+    Attribute("CacheHitRatio", "Share of received messages that the cache served, from 0 to 1.",
               lambda facts: hit_ratio(facts.recent) if facts.recent else 1.0),
-    Attribute("MessagesInQueue", "Messages visible, in flight and delayed.", _messages, is_shared=True),
-    Attribute("OldestMessageAge", "Seconds since the oldest visible or in-flight message was sent; 0 = none.",
+    Attribute("MessagesInQueue", "Messages that are visible, in flight or delayed.", _messages, is_shared=True),
+    Attribute("OldestMessageAge",
+              "Seconds since the oldest visible or in-flight message was sent, or 0 if there is none.",
               lambda facts: age_s(facts.counts.oldest_ms, facts.now_ms), is_shared=True),
     Attribute("HiddenMessages", "Messages in flight.", lambda facts: facts.counts.in_flight, is_shared=True),
     Attribute("VisibleMessages", "Messages available for receiving.", lambda facts: facts.counts.ready, is_shared=True),
     Attribute("DelayedMessages", "Delayed messages that are not available yet.",
               lambda facts: facts.counts.delayed, is_shared=True),
-    Attribute("HeldBackBy", "The limits that are 1 in `cqs_queue_held_back`, as text with commas between them.",
+    Attribute("HeldBackBy", "Limits that hold the queue back, separated by commas (see `cqs_queue_held_back`).",
               lambda facts: ",".join(hold for hold, is_held in facts.holds.items() if is_held), is_shared=True),
-    Attribute("Redeliveries", "Deliveries after a message's first.", _recent("redelivered")),
-    Attribute("MeanWaitTime", "Mean seconds from send to first receive, without any delay.",
+    Attribute("Redeliveries", "Deliveries of messages that had been delivered before.", _recent("redelivered")),
+    Attribute("MeanWaitTime", "Mean time in seconds from send to first receive, not counting a delivery delay.",
               lambda facts: compute_mean_s(facts.recent, "waited_ms", "first_receives")),
-    Attribute("MaxWaitTime", "The longest such wait.", lambda facts: facts.recent["longest_wait_s"]),
-    Attribute("MeanProcessingTime", "Mean seconds from receive to delete.",
+    Attribute("MaxWaitTime",
+              "Longest time in seconds from send to first receive.", lambda facts: facts.recent["longest_wait_s"]),
+    Attribute("MeanProcessingTime", "Mean time in seconds from receive to delete.",
               lambda facts: compute_mean_s(facts.recent, "processed_ms", "processed")),
-    Attribute("MaxProcessingTime", "The longest such time.", lambda facts: facts.recent["longest_processing_s"]),
+    Attribute("MaxProcessingTime",
+              "Longest time in seconds from receive to delete.", lambda facts: facts.recent["longest_processing_s"]),
     Attribute("RecentNumberOfSends", "Messages sent.", _recent("sent"), True),
     Attribute("RecentNumberOfReceives", "Messages delivered to receivers.", _recent("received"), True),
     Attribute("RecentNumberOfEmptyReceives", "Receives that returned no message.", _recent("empty_receives"), True),
     Attribute("NumberOfMessagesDeleted", "Messages deleted.", _recent("deleted"), True),
     Attribute("QueueDepth", "The same as MessagesInQueue.", _messages, True, is_shared=True),
-    Attribute("OldestAvailableMessageTS", "When the oldest visible message was sent, Unix time in ms; 0 = none.",
+    Attribute("OldestAvailableMessageTS",
+              "Unix time in milliseconds when the oldest visible message was sent, or 0 if there is none.",
               lambda facts: facts.counts.head_ms or 0, True, is_shared=True),
     Attribute("NumberOfLongPollReceivesForQueue", "Long polls waiting on this node.",
               lambda facts: facts.waiting, True),
@@ -143,21 +147,22 @@ NODE_ATTRIBUTES: tuple[Attribute, ...] = (
     Attribute("StoreSaturation", "The highest `cqs_store_saturation_ratio` of the node's workers.",
               lambda facts: facts.store_saturation),
     Attribute("NumberOfLongPollReceives", "Long polls waiting on this node.", lambda facts: facts.waiting, True),
-    Attribute("NumberOfActivelyPendingLongPollReceives", "The same: a poll ends when its client disconnects.",
+    Attribute("NumberOfActivelyPendingLongPollReceives", "The same as NumberOfLongPollReceives.",
               lambda facts: facts.waiting, True),
-    Attribute("NumberOfDeadLongPollReceives", "Always 0: polls end when clients disconnect.", lambda _: 0, True),
+    Attribute("NumberOfDeadLongPollReceives",
+              "Always 0, because a long poll ends when its client disconnects.", lambda _: 0, True),
 )  # fmt: skip
 COMPOSITES = {
-    "CallStats": "Calls since the start, by action.",
-    "CallFailureStats": "Failed calls since the start, by action.",
-    "RecognizedRetries": "Messages of recognized retries since the start, by action.",
+    "CallStats": "Calls since the server started, by action.",
+    "CallFailureStats": "Failed calls since the server started, by action.",
+    "RecognizedRetries": "Messages in recognized SDK retries since the server started, by action.",
 }
 """Attributes of the node bean."""
 COMPOSITE_ALIASES = ("CallStats", "CallFailureStats")
 """Those that have the original CQS's names."""
 HISTOGRAMS = {
-    "WaitTimes": "Waits since the start, in cumulative buckets from `le_10ms` to `count`.",
-    "ProcessingTimes": "The same for times from receive to delete.",
+    "WaitTimes": "Times from send to first receive since startup, in cumulative buckets from `le_10ms` to `count`.",
+    "ProcessingTimes": "Times from receive to delete, in the same buckets as WaitTimes.",
 }
 """Attributes of a queue's bean, in the order of `Buckets`."""
 _BUCKET_NAMES = (*(f"le_{round(bound * 1_000)}ms" for bound in MESSAGE_TIME_BOUNDS), "count")

@@ -18,11 +18,13 @@ _ACTIVE = re.compile(rf"{ACTIVE_IS} (\S+)\.")
 @server_command
 @click.option("--undo", "is_over", is_flag=True, help="Put the node back into service.")
 def command(session: Session, is_over: bool) -> None:
-    """Drain the node at the endpoint before it is stopped: /ready returns 503, and waiting receives are answered.
+    """Take a node out of service before you stop it. The node's /ready then returns 503, and waiting receives are
+    answered.
 
-    The endpoint must be that of the node itself, not of a load balancer. A restarted node is no longer draining.
+    The endpoint must be the node's own URL, not the URL of a load balancer. A restart ends the draining.
 
-    The active server of a pair hands over instead, and then stands by. The command ends when the other one serves.
+    In a pair, the active server hands over to the standby instead, and then becomes the standby. The command ends once
+    the other server is serving.
     """
     if len(split_endpoints(session.client.endpoint)) > 1:
         raise click.UsageError("the endpoint names several servers; give --endpoint the URL of the one to drain")

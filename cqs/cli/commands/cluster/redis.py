@@ -11,9 +11,10 @@ from cqs.cli.commands.server_command import Session, server_command
 
 @server_command
 def list_servers(session: Session) -> None:
-    """List the servers and their states.
+    """List the Redis servers and their states.
 
-    A server is out while the others serve its queues. It is taken back when it has been well for a while.
+    A server is "out" while the other servers serve its queues. The cluster takes the server back once it has been
+    healthy for a while.
     """
     _show(session, session.client.call("ListRedisServers"))
 
@@ -21,10 +22,10 @@ def list_servers(session: Session) -> None:
 @server_command
 @click.argument("address")
 def add(session: Session, address: str) -> None:
-    """Add a server, which takes over its share of the queues.
+    """Add a Redis server, which takes over its share of the queues.
 
-    ADDRESS is redis://host[:port][/database], rediss://… or unix:///path, without a password: every node logs in with
-    the one that it is configured with.
+    ADDRESS is redis://host[:port][/database], rediss://… or unix:///path. Leave out the password, because every node
+    logs in with the password from its own settings.
     """
     _show(session, session.client.call("AddRedisServer", Address=address))
 
@@ -32,19 +33,18 @@ def add(session: Session, address: str) -> None:
 @server_command
 @click.argument("server")
 def remove(session: Session, server: str) -> None:
-    """Remove a server; the others take over its queues.
+    """Remove a Redis server. The other servers take over its queues, and no message is lost.
 
-    SERVER is its name as listed, or its address. No message is lost.
+    SERVER is the name that `cqs redis list` shows, or the server's address.
     """
     _show(session, session.client.call("RemoveRedisServer", Address=server))
 
 
 command = AliasedGroup(
     commands={"list": list_servers, "add": add, "remove": remove},
-    help="""The Redis servers of a cluster, in the data centre of the node at the endpoint.
-
-    Changes need Cassandra and no restart. Only an administrator of the server's own account may use these commands.
-    """,
+    help="Manage the Redis servers of a cluster. The commands act on the data centre of the node that you call."
+    "\n\nA change requires Cassandra to be available, and needs no restart. Only an administrator of the "
+    "server's own account may use these commands.",
 )
 
 

@@ -16,27 +16,32 @@ _HERE = ("127.0.0.1",)
 
 @click.group()
 def command() -> None:
-    """The tables of a cluster in Cassandra."""
+    """Create, update or show the Cassandra tables of a cluster."""
 
 
 @command.command()
-@click.option("--config", "config_path", metavar="FILE", help="TOML file with settings; also CQS_CONFIG.")
+@click.option(
+    "--config", "config_path", metavar="FILE", help="TOML file with the server's settings. [default: CQS_CONFIG]"
+)
 @click.option(
     "--cassandra",
     "hosts",
     metavar="HOST[:PORT]",
     multiple=True,
-    help="A node of the cluster; may be given several times. [default: from the settings, else 127.0.0.1]",
+    help="A Cassandra node; may be repeated. [default: from the settings, or else 127.0.0.1]",
 )
 @click.option("--keyspace", help="Keyspace of the tables. [default: from the settings]")
 @click.option(
     "--replicas",
     metavar="DC=N",
     multiple=True,
-    help="Copies in each data centre, such as dc1=3. [default: three in each, or one on each of its nodes]",
+    help="Number of replicas in a data centre, such as dc1=3. [default: three in each data centre, or one per "
+    "node if it has fewer nodes]",
 )
-@click.option("--cassandra-user", "user", help="User who may create tables. [default: from the settings]")
-@click.option("--cassandra-password-file", "password_file", metavar="FILE", help="File that contains the password.")
+@click.option("--cassandra-user", "user", help="Cassandra user who may create tables. [default: from the settings]")
+@click.option(
+    "--cassandra-password-file", "password_file", metavar="FILE", help="File that contains the Cassandra password."
+)
 def apply(
     config_path: str | None,
     hosts: tuple[str, ...],
@@ -45,12 +50,14 @@ def apply(
     user: str | None,
     password_file: str | None,
 ) -> None:
-    """Create the keyspace and the tables that are missing, and update those of an earlier version.
+    """Create the keyspace and any missing tables, and update the tables of an earlier version.
 
-    Run it once per cluster, from one machine, and again before an upgrade or after a change of the keyspace's
-    replication. If the schema is in place, it changes nothing. Reads the same settings as `cqs serve`, such as
-    CQS_CASSANDRA, CQS_CASSANDRA_KEYSPACE and CQS_CASSANDRA_PASSWORD_FILE. Like a server, it refuses a ring whose
-    commitlog_sync is periodic, unless accept_data_loss is set.
+    Run this command once per cluster, from one machine. Run it again before an upgrade, and after you change the
+    keyspace's replication. If the schema is up to date, nothing changes.
+
+    The command reads the same settings as `cqs serve`, such as CQS_CASSANDRA, CQS_CASSANDRA_KEYSPACE and
+    CQS_CASSANDRA_PASSWORD_FILE. Like a server, it refuses a Cassandra cluster whose commitlog_sync is periodic, unless
+    accept_data_loss is set.
     """
     from cqs.server.runtime.backends import find_backend
 
@@ -85,7 +92,7 @@ def apply(
 
 @command.command()
 def show() -> None:
-    """Print the CQL, with the purpose of each table."""
+    """Print the schema as CQL statements, with the purpose of each table."""
     from importlib import resources
 
     click.echo(resources.files("cqs.store").joinpath("cassandra", "schema.cql").read_text(), nl=False)

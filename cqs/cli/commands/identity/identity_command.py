@@ -21,13 +21,15 @@ from cqs.util.terminal import escape_text
 
 Change = Callable[..., None]
 WHERE = """\
-These commands need no access key where the server's data is, whether or not the server runs: give them its --data-dir
-or --config. From elsewhere, give --endpoint, and an administrator's key in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
-A password or a secret goes to another machine only over HTTPS.
+On a machine that has the server's data, give these commands the server's --data-dir or --config. They then need no
+access key, and work whether or not the server is running.
 
-If no option or CQS_ variable names the data, they use the default directory. If that has none, they call the server
-that AWS_ENDPOINT_URL_SQS, AWS_ENDPOINT_URL or CQS_ENDPOINT names. If no server checks signatures there, `cqs user add`
-creates a store in the default directory, and says so."""
+From another machine, give --endpoint, and put an administrator's key in AWS_ACCESS_KEY_ID and
+AWS_SECRET_ACCESS_KEY. Passwords and secrets are sent to another machine only over HTTPS.
+
+If no option or CQS_ variable says where the data is, the commands use the default data directory. If that directory
+has no data, they call the server that AWS_ENDPOINT_URL_SQS, AWS_ENDPOINT_URL or CQS_ENDPOINT names. If no server
+checks signatures at that address, `cqs user add` creates a store in the default directory and tells you so."""
 
 
 class IdentitySession:
@@ -72,11 +74,22 @@ def identity_command(
 
     def made(function: Change) -> click.Command:
         @click.option("--data-dir", metavar="FOLDER", help="Data directory of the server. [default: from the settings]")
-        @click.option("--config", "config_path", metavar="FILE", help="TOML file with settings; also CQS_CONFIG.")
         @click.option(
-            "--master-key-file", metavar="FILE", help="Master key of the server, if it is not in the data directory."
+            "--config",
+            "config_path",
+            metavar="FILE",
+            help="TOML file with the server's settings. [default: CQS_CONFIG]",
         )
-        @click.option("--endpoint", metavar="URL", help="URL of a running server, in place of its data.")
+        @click.option(
+            "--master-key-file",
+            metavar="FILE",
+            help="File with the server's master key, if the key is not in the data directory.",
+        )
+        @click.option(
+            "--endpoint",
+            metavar="URL",
+            help="URL of a running server to call, instead of opening the server's data directly.",
+        )
         @click.option("-o", "--output", "form", type=click.Choice(["table", "json"]), default="table")
         @wraps(function)
         def run(

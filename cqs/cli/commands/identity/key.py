@@ -19,14 +19,14 @@ from cqs.util.plural import counted
 _TITLES = ("key id", "user", "account", "enabled", "created", "last used")
 
 
-@click.group(cls=AliasedGroup, help=f"Access keys, which sign the requests of a user.\n\n{WHERE}")
+@click.group(cls=AliasedGroup, help=f"Manage the access keys with which users sign requests.\n\n{WHERE}")
 def command() -> None:
     pass
 
 
 @identity_command(command, "add", "Create an access key. Its secret is shown only once.")
 @click.argument("user")
-@click.option("--id", "key_id", default="", help="Key id. [default: random]")
+@click.option("--id", "key_id", default="", help="Id of the new key. [default: random]")
 @click.option(
     "--secret-stdin", "is_from_input", is_flag=True, help="Read the secret from standard input. [default: random]"
 )
@@ -43,13 +43,13 @@ def add(session: IdentitySession, user: str, key_id: str, is_from_input: bool) -
         click.echo(f"A key of {user}, account {new.user.account}. The secret is not shown again.", err=True)
 
 
-@identity_command(command, "list", "List access keys, of all users or of one.")
+@identity_command(command, "list", "List the access keys of all users, or of one USER.")
 @click.argument("user", default="")
 def list_keys(session: IdentitySession, user: str) -> None:
     _show(session, session.call(shapes.ListUsersRequest(user_name=user), shapes.ListUsersResult).users)
 
 
-@identity_command(command, "disable", "Disable a key; it can be enabled again.")
+@identity_command(command, "disable", "Disable an access key. You can enable it again later.")
 @click.argument("key_id")
 def disable(session: IdentitySession, key_id: str) -> None:
     _set_enabled(session, key_id, False)
@@ -63,7 +63,7 @@ def enable(session: IdentitySession, key_id: str) -> None:
 
 @identity_command(command, "delete", "Delete a key permanently.")
 @click.argument("key_id")
-@click.option("--yes", is_flag=True, help="Confirm.")
+@click.option("--yes", is_flag=True, help="Confirm the deletion.")
 def delete(session: IdentitySession, key_id: str, yes: bool) -> None:
     confirmed(yes, f"deleting {key_id}")
     show_warnings(session.call(shapes.DropKeyRequest(key_id=key_id), shapes.DropResult).warnings)
@@ -71,7 +71,7 @@ def delete(session: IdentitySession, key_id: str, yes: bool) -> None:
 
 
 @identity_command(
-    command, "reseal", "Encrypt all secrets with the first master key, so that older keys can be removed."
+    command, "reseal", "Encrypt all secrets again with the first master key, so that you can remove older master keys."
 )
 def reseal(session: IdentitySession) -> None:
     done = session.call(shapes.ResealKeysRequest(), shapes.ResealKeysResult)

@@ -43,9 +43,9 @@ _ROLES = _RoleName()
 def _policy_options(function: Change) -> Change:
     for form, text in reversed(SHORT_FORMS.items()):
         function = click.option(
-            f"--{form}", multiple=True, metavar="NAME", help=f"{text} Repeatable; * and ? are wildcards."
+            f"--{form}", multiple=True, metavar="NAME", help=f"{text} May be repeated; * and ? are wildcards."
         )(function)
-    text = "An IAM policy document; - is standard input. Repeatable."
+    text = "File with an IAM policy document, or - for standard input. May be repeated."
     return click.option("--policy", "files", multiple=True, type=click.File("rb"), metavar="FILE", help=text)(function)
 
 
@@ -53,7 +53,7 @@ def _compose(files: tuple[BinaryIO, ...], names: dict[str, tuple[str, ...]]) -> 
     return compose([decode_text(read_all(file, "--policy"), "--policy") for file in files], names)
 
 
-@click.group(cls=AliasedGroup, help=f"Users, who log in to the console and whose access keys sign requests.\n\n{WHERE}")
+@click.group(cls=AliasedGroup, help=f"Manage users, who log in to the console and own access keys.\n\n{WHERE}")
 def command() -> None:
     pass
 
@@ -61,16 +61,25 @@ def command() -> None:
 @identity_command(
     command,
     "add",
-    "Create a user. Without a password it can't log in to the console. "
-    "With --policy, --send or the like, its keys can do only that. With --role alone, they can do all that the role "
-    "allows, with every queue and topic of the account.",
+    "Create a user.\n\nA user without a password can't log in to the console. If you give --policy, --send or a "
+    "similar option, the user's keys can do only what these options allow. If you give only --role, the keys can "
+    "do everything that the role allows, with every queue and topic of the account.",
     is_first=True,
 )
 @click.argument("name")
-@click.option("--account", metavar="ID", help="Twelve digits; created if new. [default: the server's own]")
-@click.option("--role", type=_ROLES, help="[default: operator, for a user with --policy, --send or the like]")
-@click.option("--password", "is_asked", is_flag=True, help="Ask for a password.")
-@click.option("--password-stdin", "--stdin", "is_from_input", is_flag=True, help="Read a password from standard input.")
+@click.option(
+    "--account",
+    metavar="ID",
+    help="The user's twelve-digit account id. A new account is created if necessary. [default: the server's own"
+    " account]",
+)
+@click.option(
+    "--role", type=_ROLES, help="The user's role. [default: operator, if you give --policy, --send or a similar option]"
+)
+@click.option("--password", "is_asked", is_flag=True, help="Prompt for a console password.")
+@click.option(
+    "--password-stdin", "--stdin", "is_from_input", is_flag=True, help="Read the password from standard input."
+)
 @_policy_options
 def add(
     session: IdentitySession,
@@ -107,7 +116,7 @@ def list_users(session: IdentitySession) -> None:
     session.show(shown, list(shown[0]) if shown else ["user"], map(cells, shown))
 
 
-@identity_command(command, "disable", "Disable a user: no login, and none of its keys works.")
+@identity_command(command, "disable", "Disable a user. The user can't log in, and the user's access keys stop working.")
 @click.argument("name")
 def disable(session: IdentitySession, name: str) -> None:
     _change(session, shapes.SetUserEnabledRequest(user_name=name, enabled=False))
@@ -119,19 +128,25 @@ def enable(session: IdentitySession, name: str) -> None:
     _change(session, shapes.SetUserEnabledRequest(user_name=name, enabled=True))
 
 
-@identity_command(command, "delete", "Delete a user and its keys. Queues stay; they belong to the account.")
+@identity_command(
+    command, "delete", "Delete a user and the user's access keys. Queues are kept, because they belong to the account."
+)
 @click.argument("name")
-@click.option("--yes", is_flag=True, help="Confirm.")
+@click.option("--yes", is_flag=True, help="Confirm the deletion.")
 def delete(session: IdentitySession, name: str, yes: bool) -> None:
     confirmed(yes, f"deleting {name} and its keys")
     show_warnings(session.call(shapes.DropUserRequest(user_name=name), shapes.DropResult).warnings)
     session.report({"user": name, "deleted": True}, f"{name} is gone, and its keys.")
 
 
-@identity_command(command, "passwd", "Set a user's console password; this ends its sessions.")
+@identity_command(command, "passwd", "Set a user's console password. This ends the user's console sessions.")
 @click.argument("name")
-@click.option("--password-stdin", "--stdin", "is_from_input", is_flag=True, help="Read it from standard input.")
-@click.option("--remove", is_flag=True, help="Remove the password: no login, but access keys keep working.")
+@click.option(
+    "--password-stdin", "--stdin", "is_from_input", is_flag=True, help="Read the password from standard input."
+)
+@click.option(
+    "--remove", is_flag=True, help="Remove the password. The user can't log in, but the access keys keep working."
+)
 def passwd(session: IdentitySession, name: str, is_from_input: bool, remove: bool) -> None:
     if remove:
         warn_of_no_effect("with --remove", "is_from_input")
@@ -146,10 +161,14 @@ def change_role(session: IdentitySession, name: str, role: str) -> None:
     _change(session, shapes.SetRoleRequest(user_name=name, role=role))
 
 
-@identity_command(command, "policy", "Show a user's policy, or replace it as a whole by what the options say.")
+@identity_command(
+    command, "policy", "Show a user's policy. With options, replace the whole policy with the one that they describe."
+)
 @click.argument("name")
 @_policy_options
-@click.option("--full-access", is_flag=True, help="Let it do all that its role allows, with every queue and topic.")
+@click.option(
+    "--full-access", is_flag=True, help="Let the user do everything that the role allows, with every queue and topic."
+)
 @retired_flag(
     "--remove",
     "without a policy, the user could do all that its role allows. For that, say --full-access in place of --remove. "
@@ -173,14 +192,16 @@ def change_policy(
 @identity_command(
     command,
     "can",
-    "Say whether a user may perform an action on a queue or topic, and why. "
-    "RESOURCE is a name, an ARN or *. Exits with 1 if it may not.",
+    "Show whether a user may perform an action on a queue or topic, and why.\n\nRESOURCE is a name, an ARN or *. "
+    "The command exits with 1 if the action is not allowed.",
 )
 @click.argument("name")
 @click.argument("action")
 @click.argument("resource")
-@click.option("--source-ip", default="", metavar="ADDRESS", help="Where the call would come from, for conditions.")
-@click.option("--no-tls", is_flag=True, help="The call would come over plain HTTP.")
+@click.option(
+    "--source-ip", default="", metavar="ADDRESS", help="Address that the call would come from, for policy conditions."
+)
+@click.option("--no-tls", is_flag=True, help="Assume that the call comes over plain HTTP.")
 def can(session: IdentitySession, name: str, action: str, resource: str, source_ip: str, no_tls: bool) -> None:
     question = shapes.CheckAccessRequest(
         user_name=name, action=action, resource=resource, source_ip=source_ip, secure_transport=not no_tls

@@ -15,14 +15,16 @@ from cqs.client import CallFailed
 @click.argument("queue")
 @click.argument("what", type=click.Choice(["delete", "reveal", "hide", "hasten"]))
 @click.argument("message_ids", metavar="ID...", nargs=-1, required=True)
-@click.option("--for", "hide_s", type=Seconds(), help="How long to hide, counted from now; only with hide.")
+@click.option("--for", "hide_s", type=Seconds(), help="With hide: how long the messages stay hidden, counted from now.")
 def command(session: Session, queue: str, what: str, message_ids: Sequence[str], hide_s: int | None) -> None:
-    """Change messages by id. `cqs peek` shows the ids; - reads them from standard input.
+    """Delete, reveal, hide or hasten messages by id. `cqs peek` shows the ids. Give - to read the ids from standard
+    input.
 
-    delete: in any state. reveal: make messages in flight visible now. hide: extend the time that messages in flight
-    stay hidden. hasten: send delayed messages now, under new ids (standard queues only).
+    `delete` deletes messages in any state. `reveal` makes messages in flight visible now. `hide` extends the time for
+    which messages in flight stay hidden. `hasten` sends delayed messages now, under new ids, and works only on standard
+    queues.
 
-    Exits with 1 if some messages were gone or in another state.
+    The command exits with 1 if some messages were gone or were in a different state.
     """
     if (what == "hide") != (hide_s is not None):
         raise click.UsageError("hide needs --for, and nothing else takes it")

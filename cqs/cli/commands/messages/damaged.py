@@ -13,11 +13,14 @@ from cqs.util.plural import counted
 
 @retrying_command
 @click.argument("queues", metavar="[QUEUE]...", nargs=-1)
-@click.option("--delete", "is_deleting", is_flag=True, help="Delete them, so that their FIFO groups go on.")
+@click.option(
+    "--delete", "is_deleting", is_flag=True, help="Delete the damaged messages, so that their FIFO groups can continue."
+)
 def command(session: Session, queues: Sequence[str], is_deleting: bool) -> None:
-    """List the damaged messages of these queues, or of all queues of your account. It reads every message.
+    """List the damaged messages in the named queues, or in all queues of your account. The command reads every message.
 
-    A damaged message is never delivered, and in a FIFO queue the rest of its group waits. Exits with 1 if any remain.
+    A damaged message is never delivered. In a FIFO queue, it also blocks the rest of its message group. The command
+    exits with 1 if any damaged messages remain.
     """
     client, found = session.client, list[dict[str, str]]()
     for url in [client.queue_url(queue) for queue in queues] or client.list_queues():

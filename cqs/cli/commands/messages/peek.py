@@ -24,9 +24,13 @@ _TITLES, _JOB_TITLES = ("message id", "group", "received", "bytes", "body"), ("t
 @click.option("-n", "--count", type=click.IntRange(1), default=10, show_default=True)
 @click.option("--state", type=click.Choice(["ready", "in_flight", "delayed"]), default="ready", show_default=True)
 @selection.with_selection
-@click.option("--scan-limit", type=int, metavar="N", help="Messages that one call to the server looks at.")
-@click.option("--id", "message_id", metavar="ID", help="Only this message, whatever its state.")
-@click.option("--traceback", is_flag=True, help="Also print each whole reason and traceback, as --id does.")
+@click.option(
+    "--scan-limit", type=int, metavar="N", help="Maximum number of messages that one call to the server examines."
+)
+@click.option("--id", "message_id", metavar="ID", help="Show only the message with this id, whatever its state.")
+@click.option(
+    "--traceback", is_flag=True, help="Also print each message's full failure reason and traceback, as --id does."
+)
 def command(
     session: Session,
     queue: str,
@@ -37,7 +41,7 @@ def command(
     traceback: bool,
     **given: Any,
 ) -> None:
-    """Show messages without receiving them: nothing is hidden or counted."""
+    """Show messages without receiving them. The messages are not hidden, and their receive counts do not change."""
     client = session.client
     url = client.queue_url(queue)
     if session.is_json:

@@ -21,18 +21,22 @@ from cqs.util.terminal import escape_text
     "--wait",
     type=Seconds(click.IntRange(0, WAIT_S_MAX)),
     default=0,
-    help=f"Wait up to this long for a message, {WAIT_S_MAX}s at most.",
+    help=f"How long to wait for a message. The maximum is {WAIT_S_MAX} seconds.",
 )
-@click.option("--visibility", type=Seconds(), help="Visibility timeout.")
+@click.option(
+    "--visibility", type=Seconds(), help="How long the received messages stay hidden (the visibility timeout)."
+)
 @click.option("--delete", "is_deleting", is_flag=True, help="Delete the messages after printing them.")
-@click.option("--pop", "is_pop", is_flag=True, help="Delete the messages as they are received: never twice.")
+@click.option(
+    "--pop", "is_pop", is_flag=True, help="Delete the messages as they are received, so that none is delivered twice."
+)
 def command(
     session: Session, queue: str, count: int, wait: int, visibility: int | None, is_deleting: bool, is_pop: bool
 ) -> None:
-    """Receive messages and print their bodies; they are hidden for the visibility timeout.
+    """Receive messages and print their bodies. The messages stay hidden until their visibility timeout ends.
 
-    On a terminal, control characters are shown as escapes; files and pipes get bodies unchanged. With -o json
-    everything is printed, including the receipt handles that `cqs delete` takes.
+    On a terminal, control characters are shown as escape sequences. Files and pipes get the bodies unchanged. With -o
+    json, the command prints all fields, including the receipt handles that `cqs delete` takes.
     """
     if is_pop and (is_deleting or visibility is not None):
         raise click.UsageError("--pop deletes at once; give it without --delete and --visibility.")

@@ -29,20 +29,25 @@ _ACTIVE = ("RUNNING", "CANCELLING")
 
 @retrying_command
 @click.argument("queue")
-@click.option("--to", "target", metavar="QUEUE", help="Destination. [default: the queue each message came from]")
-@selection.with_selection
-@click.option("--dry-run", "is_dry", is_flag=True, help="Move nothing; count the messages for each destination.")
 @click.option(
-    "--rate", type=click.IntRange(1, MOVE_RATE_MAX), metavar="N", help="Maximum number of messages per second."
+    "--to",
+    "target",
+    metavar="QUEUE",
+    help="Queue to move the messages to. [default: the queue that each message came from]",
+)
+@selection.with_selection
+@click.option("--dry-run", "is_dry", is_flag=True, help="Count the messages for each destination without moving them.")
+@click.option(
+    "--rate", type=click.IntRange(1, MOVE_RATE_MAX), metavar="N", help="Maximum number of messages to move per second."
 )
 @click.option(
     "--wait",
     "is_waiting",
     is_flag=True,
-    help="Show progress until the task ends; exits with 1 if it failed, or was cancelled without --cancel.",
+    help="Show progress until the task ends. Exit with 1 if the task fails, or is cancelled other than by --cancel.",
 )
-@click.option("--list", "is_listing", is_flag=True, help="Show the tasks of this queue, newest first.")
-@click.option("--cancel", "is_cancelling", is_flag=True, help="Cancel the running task of this queue.")
+@click.option("--list", "is_listing", is_flag=True, help="Show this queue's move tasks, newest first.")
+@click.option("--cancel", "is_cancelling", is_flag=True, help="Cancel this queue's running move task.")
 def command(
     session: Session,
     queue: str,
@@ -54,10 +59,12 @@ def command(
     is_cancelling: bool,
     **given: Any,
 ) -> None:
-    """Move the messages of a dead-letter queue or an archive back to where they came from; list and cancel such tasks.
+    """Move the messages of a dead-letter queue or an archive back to the queues that they came from.
 
-    In an archive, --since and --until select by the time of the delete.
-    Messages that are in flight or delayed stay. Expired jobs are dead-lettered again; `cqs resend` runs them.
+    The server moves the messages in a background task, which you can list or cancel. Messages that are in flight or
+    delayed are not moved. An expired job returns to the dead-letter queue; use `cqs resend` to run it.
+
+    In an archive, --since and --until select messages by the time at which they were deleted.
     """
     source = session.client.queue_arn(queue)
     if is_dry and is_cancelling:

@@ -14,9 +14,11 @@ from cqs.model.queue import is_fifo_url
 @server_command
 @click.argument("queue")
 @click.argument("message_ids", metavar="ID...", nargs=-1, required=True)
-@click.option("--to", "target", metavar="QUEUE", help="Destination. [default: the same queue]")
-@click.option("--body", metavar="TEXT", help="New body; - reads standard input. [default: that of each message]")
-@click.option("--group", metavar="ID", help="New message group. [default: that of each message]")
+@click.option("--to", "target", metavar="QUEUE", help="Queue to send the copies to. [default: the same queue]")
+@click.option(
+    "--body", metavar="TEXT", help="New body, or - to read it from standard input. [default: each message's own body]"
+)
+@click.option("--group", metavar="ID", help="New message group. [default: each message's own group]")
 @click.option("--delay", type=Seconds())
 @click.option("--delete", "is_deleting", is_flag=True, help="Delete the original once the copy is stored.")
 def command(
@@ -29,8 +31,10 @@ def command(
     delay: int | None,
     is_deleting: bool,
 ) -> None:
-    """Send copies of the messages with these ids (`cqs peek` shows them; - reads them from standard input). Prints
-    the new ids."""
+    """Send copies of the messages with these ids, and print the ids of the copies.
+
+    `cqs peek` shows message ids. Give - to read the ids from standard input.
+    """
     if body == STDIN:
         if STDIN in message_ids:
             raise click.UsageError("standard input can hold the body or the ids, not both")

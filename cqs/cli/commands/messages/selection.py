@@ -22,11 +22,12 @@ _OPTIONS = (
     click.option(
         "--since",
         metavar="TIME",
-        help=f"Only messages that arrived in this queue then or later: {EXAMPLES}. Without a zone, it is local time.",
+        help=f"Only messages that arrived in this queue at or after this time: {EXAMPLES}. A time without a time "
+        "zone is local time.",
     ),
     click.option("--until", metavar="TIME", help="Only messages that arrived before this time."),
-    click.option("--contains", metavar="TEXT", help="Only bodies that contain this text, ignoring case."),
-    click.option("--group", metavar="ID", help="Only this message group."),
+    click.option("--contains", metavar="TEXT", help="Only messages whose body contains this text, ignoring case."),
+    click.option("--group", metavar="ID", help="Only messages of this message group."),
     click.option(
         "-a",
         "--attribute",
@@ -35,7 +36,9 @@ _OPTIONS = (
         metavar="NAME[=VALUE]",
         help="Only messages with this attribute.",
     ),
-    click.option("--from", "origin", metavar="QUEUE", help="Only what was dead-lettered or archived from this queue."),
+    click.option(
+        "--from", "origin", metavar="QUEUE", help="Only messages that were dead-lettered or archived from this queue."
+    ),
 )
 
 

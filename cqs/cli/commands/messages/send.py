@@ -33,25 +33,29 @@ _POOL_ATTRIBUTES = (pool_rules.PRIORITY, pool_rules.KEY, pool_rules.KEY_UNTIL, p
 @server_command
 @click.argument("queue")
 @click.argument("body", required=False)
-@click.option("--lines", is_flag=True, help="Send each line as one message; BODY then names a file.")
+@click.option("--lines", is_flag=True, help="Send each line as one message. BODY is then the name of a file.")
 @click.option(
     "--format",
     "line_format",
     type=click.Choice([one.value for one in LineFormat]),
-    help="With --lines: each line is a body (text), or an object with body, attributes, delay, group and dedup_id, "
-    "which take precedence over the options (json). [default: text]",
+    help="Format of each line with --lines. A text line is a body. A json line is an object with body, "
+    "attributes, delay, group and dedup_id, which override the options. [default: text]",
 )
 @click.option(
     "-a",
     "--attribute",
     multiple=True,
     metavar="NAME=VALUE",
-    help="A message attribute: a String, or a Number where a pool needs one. file://PATH reads the value.",
+    help="A message attribute. Its type is String, or Number where a pool needs a number. A VALUE of "
+    "file://PATH is read from that file.",
 )
 @click.option("--delay", type=Seconds())
-@click.option("--group", metavar="ID", help="MessageGroupId.")
+@click.option("--group", metavar="ID", help="Message group (MessageGroupId).")
 @click.option(
-    "--dedup-id", metavar="ID", help="MessageDeduplicationId; with --lines, each line's is made of ID and its number."
+    "--dedup-id",
+    metavar="ID",
+    help="Deduplication id (MessageDeduplicationId). With --lines, each line gets an id made of ID and the "
+    "line's number.",
 )
 def command(
     session: Session,
@@ -64,11 +68,14 @@ def command(
     group: str | None,
     dedup_id: str | None,
 ) -> None:
-    """Send BODY, or standard input if it is - or missing. Prints message ids.
+    """Send BODY as a message, and print the message id. If BODY is - or missing, the body is read from standard input.
 
-    If one of the --lines is invalid, nothing of a file is sent, whereas a pipe is sent up to that line. The lines of a
-    pipe are sent as they arrive, and Ctrl-C or SIGTERM still sends the whole lines that were read. A command that stops
-    early, also because the server fails or refuses a line, says which lines were sent.
+    With --lines, a file is checked first, and nothing is sent if any line is invalid. Lines from a pipe are sent as
+    they arrive, up to the first invalid line. After Ctrl-C or SIGTERM, the complete lines that were already read are
+    still sent.
+
+    If the command stops early, for example because the server fails or refuses a line, it reports which lines were
+    sent.
     """
     if line_format and not lines:
         raise click.UsageError("--format is the format of --lines")

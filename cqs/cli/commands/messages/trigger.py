@@ -31,31 +31,57 @@ from cqs.util.terminal import escape_text
 @click.command(context_settings={"show_default": True})
 @click.argument("queue", required=False)
 @click.argument("function", required=False)
-@click.option("--batch-size", default=BATCH_SIZE, help="The most messages in one call.")
+@click.option("--batch-size", default=BATCH_SIZE, help="Maximum number of messages in one call.")
 @click.option(
-    "--window", type=Seconds(), default=0, help="How long to gather messages for a call; --until-idle does not wait."
+    "--window",
+    type=Seconds(),
+    default=0,
+    help="How long to collect messages for one call. With --until-idle, the command does not wait.",
 )
-@click.option("-c", "--concurrency", default=CONCURRENCY, help="Calls that run at once.")
+@click.option("-c", "--concurrency", default=CONCURRENCY, help="Number of calls that run at the same time.")
 @click.option("--timeout", type=Seconds(), default=TIMEOUT_S, help="How long a call may take.")
-@click.option("--report-batch-item-failures", is_flag=True, help="Keep the messages in a response's batchItemFailures.")
 @click.option(
-    "--filter", "filters", multiple=True, metavar="JSON", help="Delete messages that match no filter; may be repeated."
+    "--report-batch-item-failures",
+    is_flag=True,
+    help="Keep the messages that the function lists in its response's batchItemFailures.",
+)
+@click.option(
+    "--filter",
+    "filters",
+    multiple=True,
+    metavar="JSON",
+    help="A filter pattern; may be repeated. Messages that match no filter are deleted.",
 )
 @click.option("--template", metavar="FILE", help="Run the event source mappings of a CloudFormation template.")
 @click.option(
-    "--template-parameters", "parameters", multiple=True, metavar="LIST", help="Such as Stage=prod,Retries=5."
+    "--template-parameters",
+    "parameters",
+    multiple=True,
+    metavar="LIST",
+    help="Parameters of the template, such as Stage=prod,Retries=5.",
 )
 @click.option("--lambda-endpoint", metavar="URL", help="Call the template's functions through this Invoke API.")
 @click.option(
-    "--function", "functions", multiple=True, metavar="NAME=FUNCTION", help="Call this for a function of the template."
+    "--function",
+    "functions",
+    multiple=True,
+    metavar="NAME=FUNCTION",
+    help="Call FUNCTION in place of the template's function NAME.",
 )
-@click.option("--region", help="The server's, for the template. [default: AWS_REGION, or us-east-1]")
-@click.option("--account", help="The server's, for the template. [default: 000000000000]")
-@click.option("--endpoint", metavar="URL", help="URL of the server; for a pair, URL,URL.")
+@click.option("--region", help="The server's region, for use in the template. [default: AWS_REGION, or us-east-1]")
+@click.option("--account", help="The server's account id, for use in the template. [default: 000000000000]")
+@click.option("--endpoint", metavar="URL", help="URL of the server. For a pair, give both as URL,URL.")
 @click.option(
-    "--grace", type=Seconds(click.IntRange(min=0)), default=GRACE_S, help="How long calls may go on after SIGTERM."
+    "--grace",
+    type=Seconds(click.IntRange(min=0)),
+    default=GRACE_S,
+    help="How long running calls may continue after SIGTERM.",
 )
-@click.option("--until-idle", is_flag=True, help="Try each visible message once; exit with 1 unless all succeed.")
+@click.option(
+    "--until-idle",
+    is_flag=True,
+    help="Try each visible message once, then exit. The exit code is 1 unless all messages succeed.",
+)
 def command(
     template: str | None,
     parameters: Sequence[str],
@@ -68,10 +94,12 @@ def command(
     until_idle: bool,
     **mapping: Any,
 ) -> None:
-    """Call FUNCTION with the messages of QUEUE, as AWS Lambda does. FUNCTION is a Python handler such as app:handler,
-    imported from the current directory, or a URL. A message is deleted when its call has succeeded.
+    """Call FUNCTION with the messages of QUEUE, as AWS Lambda does.
 
-    On SIGTERM or Ctrl-C, calls may finish within the grace period; a second signal ends the command at once.
+    FUNCTION is either a URL or a Python handler, such as app:handler, that is imported from the current directory. A
+    message is deleted once its call has succeeded.
+
+    After SIGTERM or Ctrl-C, running calls may finish within the grace period. A second signal ends the command at once.
     """
     set_up_structlog()
     endpoint = endpoint_of(endpoint)

@@ -23,26 +23,39 @@ _LIMITS = ("weight", "concurrency", "rate", "paused")
 @server_command
 @click.argument("pool")
 @click.argument("tenant", required=False)
-@click.option("--prefix", metavar="TEXT", help="List only names that begin with this.")
-@click.option("-n", "--count", type=click.IntRange(1), default=100, show_default=True, help="List at most so many.")
+@click.option("--prefix", metavar="TEXT", help="List only names that begin with this text.")
+@click.option(
+    "-n", "--count", type=click.IntRange(1), default=100, show_default=True, help="Maximum number of entries to list."
+)
 @click.option(
     "--sort",
     type=click.Choice(["name", "backlog"]),
     default="name",
     show_default=True,
-    help="backlog reads the whole list, and shows the most ready messages first.",
+    help="Order of the list. backlog reads the whole list, and puts the entries with the most ready messages first.",
 )
-@click.option("--weight", type=int, help="The tenant's share of the turns, 1 to 100.")
-@click.option("--concurrency", type=int, help="Most messages in flight; 0 = no limit.")
-@click.option("--rate", type=int, help="Most deliveries a second; 0 = no limit.")
-@click.option("--pause/--resume", "paused", default=None, help="Stop or continue deliveries; sends are still accepted.")
-@click.option("--reset", is_flag=True, default=None, help="Return to the pool's defaults first.")
+@click.option("--weight", type=int, help="The tenant's relative share of the turns, from 1 to 100.")
+@click.option("--concurrency", type=int, help="Maximum number of messages in flight. 0 means no limit.")
+@click.option("--rate", type=int, help="Maximum number of deliveries per second. 0 means no limit.")
+@click.option(
+    "--pause/--resume",
+    "paused",
+    default=None,
+    help="Pause or resume the tenant's deliveries. Sends are still accepted.",
+)
+@click.option(
+    "--reset",
+    is_flag=True,
+    default=None,
+    help="Reset the tenant to the pool's defaults before applying the other options.",
+)
 def command(
     session: Session, pool: str, tenant: str | None, prefix: str | None, count: int, sort: str, **limits: Any
 ) -> None:
-    """List the tenants of POOL with their limits, or the zones of TENANT; or set the limits of TENANT.
+    """List the tenants of POOL with their limits. With TENANT, list that tenant's zones or set its limits.
 
-    The tenant "" has the messages without a group.
+    A pool is a queue whose tenants take turns. A zone is a message group, and its tenant is the group id up to the
+    first slash. Messages without a group belong to the tenant "".
     """
     changes = {name.title(): value for name, value in limits.items() if value is not None}
     if changes and tenant is None:

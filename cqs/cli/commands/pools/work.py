@@ -38,28 +38,58 @@ _log = structlog.get_logger("cqs.consumer")
 
 @click.command(context_settings={"show_default": True})
 @click.argument("target", metavar="MODULE[:APP]")
-@click.option("-c", "--concurrency", type=click.IntRange(min=1), default=CONCURRENCY, help="Jobs that run at once.")
 @click.option(
-    "--processes", type=click.IntRange(min=1), help="Run jobs in so many child processes, one at a time in each."
+    "-c",
+    "--concurrency",
+    type=click.IntRange(min=1),
+    default=CONCURRENCY,
+    help="Number of jobs that run at the same time.",
 )
-@click.option("--max-jobs", type=click.IntRange(min=1), help="Replace a child process after so many jobs.")
-@click.option("--max-memory", type=click.IntRange(min=1), metavar="MIB", help="Replace one that uses more after a job.")
-@click.option("--pool", "pools", multiple=True, metavar="NAME|URL", help="Instead of the app's pools; may be repeated.")
-@click.option("--endpoint", metavar="URL", help="The server of pools that are given by name; for a pair, URL,URL.")
+@click.option(
+    "--processes",
+    type=click.IntRange(min=1),
+    help="Run jobs in this many child processes. Each process runs one job at a time.",
+)
+@click.option("--max-jobs", type=click.IntRange(min=1), help="Replace a child process after this many jobs.")
+@click.option(
+    "--max-memory",
+    type=click.IntRange(min=1),
+    metavar="MIB",
+    help="Replace a child process that uses more than this many MiB of memory after a job.",
+)
+@click.option(
+    "--pool",
+    "pools",
+    multiple=True,
+    metavar="NAME|URL",
+    help="Pool to work on instead of the app's pools; may be repeated.",
+)
+@click.option(
+    "--endpoint",
+    metavar="URL",
+    help="URL of the server for pools that are given by name. For a pair, give both as URL,URL.",
+)
 @click.option(
     "--lease",
     type=Seconds(click.IntRange(1, VISIBILITY_S_MAX)),
     default=LEASE_S,
-    help="How soon the jobs of a worker that died run again.",
+    help="How soon jobs run again if their worker dies.",
 )
 @click.option(
-    "--grace", type=Seconds(click.IntRange(min=0)), default=GRACE_S, help="How long jobs may go on after SIGTERM."
+    "--grace",
+    type=Seconds(click.IntRange(min=0)),
+    default=GRACE_S,
+    help="How long running jobs may continue after SIGTERM.",
 )
 @click.option("--until-idle", is_flag=True, help="Exit when no job is running or ready.")
-@click.option("--no-zero-hop", is_flag=True, help="Call only the endpoint, not the nodes of its cluster.")
+@click.option(
+    "--no-zero-hop",
+    is_flag=True,
+    help="Send all calls to the endpoint, instead of directly to the nodes of its cluster.",
+)
 @click.option("--report", is_flag=True, help="Show this worker and its running jobs in `cqs workers` and the console.")
 @click.option("--metrics-port", type=click.IntRange(0, 65_535), help="Serve Prometheus metrics on this port.")
-@click.option("--metrics-host", default="127.0.0.1", help="And on this address.")
+@click.option("--metrics-host", default="127.0.0.1", help="Address on which to serve the metrics.")
 def command(
     target: str,
     concurrency: int,
@@ -76,10 +106,10 @@ def command(
     metrics_port: int | None,
     metrics_host: str,
 ) -> None:
-    """Run the jobs of a cqs.consumer.App, such as myapp:app, imported from the current directory.
+    """Run the jobs of a cqs.consumer.App, such as myapp:app, which is imported from the current directory.
 
-    On SIGTERM or Ctrl-C the worker fetches no more, gives back the jobs that have not started, lets the others finish
-    within the grace period, and exits with 0; a second signal ends it at once.
+    On SIGTERM or Ctrl-C, the worker stops fetching jobs and gives back the jobs that have not started. Running jobs may
+    finish within the grace period, and the worker then exits with 0. A second signal ends the worker at once.
     """
     if processes is None and (max_jobs or max_memory):
         raise click.UsageError("--max-jobs and --max-memory need --processes")

@@ -21,10 +21,10 @@ _NONE = "No worker reports. Start them with `cqs work --report`."
 @server_command
 @click.argument("pool", required=False)
 def command(session: Session, pool: str | None) -> None:
-    """Show the workers of POOL, or of all pools, and the jobs that they run.
+    """Show the workers of POOL, or of all pools, and the jobs that they are running.
 
-    Only workers started with `cqs work --report` are shown. They report every 5 seconds; one that
-    has died is shown for up to 20 seconds.
+    Only workers that were started with `cqs work --report` are shown. Workers report every 5 seconds, and a worker that
+    has died stays in the list for up to 20 seconds.
     """
     name = None if pool is None else name_of_url(session.client.queue_url(pool))
     reports = read_reports(_list_bodies(session.client), name)

@@ -20,17 +20,24 @@ from cqs.service.dead_letter_retention import RETENTION_S
 
 @server_command
 @click.argument("name")
-@click.option("--fifo", "is_fifo", is_flag=True, help="A FIFO queue: adds .fifo to NAME and to the dead-letter queue.")
+@click.option(
+    "--fifo",
+    "is_fifo",
+    is_flag=True,
+    help="Create a FIFO queue. This adds .fifo to NAME and to the name of the dead-letter queue.",
+)
 @click.option("-a", "--attribute", multiple=True, metavar="NAME=VALUE", help=ATTRIBUTE_HELP)
 @click.option("-t", "--tag", multiple=True, metavar="NAME=VALUE")
 @click.option(
-    "--dead-letter", metavar="QUEUE", help="Its dead-letter queue; a missing one is created, and keeps 14 days."
+    "--dead-letter",
+    metavar="QUEUE",
+    help="The queue's dead-letter queue. If missing, it is created with a retention period of 14 days.",
 )
 @click.option(
     "--max-receives",
     type=click.IntRange(REDRIVE_COUNT_MIN, REDRIVE_COUNT_MAX),
     metavar="N",
-    help=f"Receives after which a message moves to the dead-letter queue. [default: {REDRIVE_COUNT_DEFAULT}]",
+    help=f"Number of receives after which a message moves to the dead-letter queue. [default: {REDRIVE_COUNT_DEFAULT}]",
 )
 def command(
     session: Session,
@@ -43,8 +50,8 @@ def command(
 ) -> None:
     """Create a queue and print its URL.
 
-    Succeeds if it exists already with the same attributes, and then adds the tags that it lacks. A tag that has
-    another value keeps it.
+    If the queue already exists with the same attributes, the command succeeds and adds any missing tags. Existing tags
+    keep their values.
     """
     client = session.client
     if is_fifo:

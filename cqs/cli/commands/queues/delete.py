@@ -15,9 +15,10 @@ from cqs.cli.commands.server_command import Session, confirmed, server_command
 @click.argument("handles", nargs=-1)
 @click.option("--yes", "is_sure", is_flag=True, help="Confirm the deletion of a queue.")
 def command(session: Session, queue: str, handles: Sequence[str], is_sure: bool) -> None:
-    """Delete the messages with these receipt HANDLES (shown by `cqs receive -o json`); without any, the queue.
+    """Delete the messages with these receipt HANDLES. Without any HANDLES, delete the queue itself.
 
-    A HANDLE of - reads them from standard input, and never deletes the queue.
+    `cqs receive -o json` shows receipt handles. Give - to read the handles from standard input. With -, the queue is
+    never deleted, even if the input is empty.
     """
     client = session.client
     if not handles:

@@ -17,8 +17,10 @@ COUNTS = ("ApproximateNumberOfMessages", "ApproximateNumberOfMessagesNotVisible"
 
 @server_command
 @click.argument("prefix", default="")
-@click.option("-l", "--long", "is_long", is_flag=True, help="Show counts and pauses (one call per queue).")
-@click.option("--with-messages", is_flag=True, help="Only queues that hold messages.")
+@click.option(
+    "-l", "--long", "is_long", is_flag=True, help="Also show message counts and pauses. This takes one call per queue."
+)
+@click.option("--with-messages", is_flag=True, help="List only queues that hold messages.")
 def command(session: Session, prefix: str, is_long: bool, with_messages: bool) -> None:
     """List queues, sorted by name."""
     urls = session.client.list_queues(QueueNamePrefix=prefix or None, ContainingMessagesOnly=with_messages or None)

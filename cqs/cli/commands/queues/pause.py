@@ -14,7 +14,7 @@ from cqs.util.plural import count_period
 @click.option("--for", "seconds", type=Seconds(), help="Resume after this time, such as 30m.")
 @retired_flag("--no-tag", "leave --no-tag out, since a pause never sets a tag")
 def command(session: Session, queue: str, seconds: int | None) -> None:
-    """Stop the deliveries of a queue. Sends, deletes and retention go on."""
+    """Stop a queue from delivering messages. Sends and deletes still work, and messages still expire."""
     answer = session.client.call("PauseQueue", QueueUrl=session.client.queue_url(queue), Seconds=seconds, Untagged=True)
     end = write_pause_end(answer["PausedUntil"]) if answer.get("PausedUntil") else f"you run `cqs resume {queue}`"
     kept = count_period(answer["MessageRetentionPeriod"])

@@ -20,7 +20,7 @@ from cqs.model.queue import EXPIRED_TAG, name_of_url
 @click.option("-t", "--tag", multiple=True, metavar="NAME=VALUE")
 @click.option("--untag", multiple=True, metavar="NAME", help="Remove a tag.")
 def command(session: Session, queue: str, attribute: Sequence[str], tag: Sequence[str], untag: Sequence[str]) -> None:
-    """Change attributes and tags of a queue; without options, show them."""
+    """Change the attributes and tags of a queue. Without options, show the current attributes and tags."""
     client = session.client
     attributes, tags = read_queue_attributes(attribute), pairs("--tag", tag)
     url = client.queue_url(queue)

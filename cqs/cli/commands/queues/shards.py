@@ -16,7 +16,9 @@ _TRAFFIC = ("messages/s", "bytes/s")
 @server_command
 @click.argument("queue")
 def command(session: Session, queue: str) -> None:
-    """Show the shards of QUEUE with their load and backlog, its top producers, and the autoscaler's last decisions."""
+    """Show the shards of QUEUE with their load and backlog, the queue's busiest producers, and the autoscaler's latest
+    decisions.
+    """
     url = session.client.queue_url(queue)
     found = session.client.call("DescribeShards", QueueUrl=url)
     warn_if_paused(session, url)

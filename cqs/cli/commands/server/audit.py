@@ -18,7 +18,11 @@ _JOBS = {
 def command() -> None:
     """Find lost, repeated and reordered messages with Spark.
 
-    Needs Java and the extra `spark`. Exit codes: 0 proven, 1 violated, 3 unproven, 2 it could not run.
+    An audit reads the journal that `cqs serve --journal full` writes. It needs Java and the optional dependency
+    `spark`.
+
+    The exit code gives the verdict: 0 means proven, 1 means violated, and 3 means unproven. The code 2 means that the
+    audit could not run. docs/reference/audit.md explains the verdicts.
     """
 
 

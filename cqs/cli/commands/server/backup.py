@@ -27,15 +27,25 @@ from cqs.util.private_file import replacing
 @click.command()
 @click.argument("file", type=click.Path(dir_okay=False, readable=False, path_type=Path))
 @click.option("--data-dir", metavar="FOLDER", help="Data directory of the server. [default: from the settings]")
-@click.option("--config", "config_path", metavar="FILE", help="TOML file with settings; also CQS_CONFIG.")
-@click.option("--master-key-file", metavar="FILE", help="Master key of the server, if it is not in the data directory.")
-@click.option("--allow-damaged", is_flag=True, help="If the server's data is damaged, save all that can be read.")
+@click.option(
+    "--config", "config_path", metavar="FILE", help="TOML file with the server's settings. [default: CQS_CONFIG]"
+)
+@click.option(
+    "--master-key-file",
+    metavar="FILE",
+    help="File with the server's master key, if the key is not in the data directory.",
+)
+@click.option(
+    "--allow-damaged", is_flag=True, help="If the server's data is damaged, save everything that can still be read."
+)
 def command(file: Path, allow_damaged: bool, **given: object) -> None:
-    """Copy all queues, topics, messages and users of an embedded server to FILE, also while it runs.
+    """Copy all queues, topics, messages and users of a server on SQLite to FILE. The server may keep running.
 
-    The copy shows one moment. FILE is replaced only by a complete and verified copy of the same server, and only you
-    can read it. In a folder of the server's user, root's copy belongs to that user. The master key is not in it: keep
-    that separately.
+    The backup is a snapshot of one moment. An existing FILE is replaced only by a complete, verified backup of the same
+    server. Only you can read FILE. If root writes the backup to a folder of the server's user, that user owns the
+    backup.
+
+    The backup does not contain the master key, so keep a copy of the key separately.
     """
     if str(file) == "-":
         raise click.BadParameter("a backup is verified on disk, and can't go to standard output", param_hint="FILE")

@@ -17,13 +17,14 @@ from cqs.util.interrupt import loading
 @click.command(cls=SettingsCommand)
 @with_settings
 @click.option("-o", "--format", "form", type=click.Choice(["text", "json", "markdown"]), default="text",
-              help="markdown: the reference, docs/reference/configuration.md.")  # fmt: skip
+              help="Output format. markdown prints the page docs/reference/configuration.md.")  # fmt: skip
 def command(form: str, **given: object) -> None:
-    """Show every setting, its value and where it came from; secrets are masked.
+    """Show every setting, its value and where the value came from. Secrets are masked.
 
-    Takes the flags of `cqs serve`, so you can check a command line before using it. It then refuses what the start
-    would refuse, as far as that needs no port and no other server; `cqs doctor` checks those. With --format json, such
-    a refusal is only a warning.
+    The command takes the flags of `cqs serve`, so you can check a command line before you use it. It refuses the
+    settings that the server would refuse at startup. With --format json, it only warns about them.
+
+    The command does not check ports or other servers. Use `cqs doctor` for those checks.
     """
     if form == "markdown":
         warn_of_no_effect("with --format markdown, which shows the defaults", *given)

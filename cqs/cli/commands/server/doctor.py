@@ -16,20 +16,29 @@ from cqs.util.terminal import escape_text
 @click.command(cls=SettingsCommand)
 @with_settings
 @click.option("-o", "--output", "form", type=click.Choice(["text", "json"]), default="text", help="Output format.")
-@click.option("--endpoint", metavar="URL", help="Try a client's calls through this URL instead; for several, URL,URL.")
-@click.option("--queue-prefix", metavar="NAME", help="With --endpoint: how the name of its own queue begins.")
+@click.option(
+    "--endpoint",
+    metavar="URL",
+    help="Test a client's calls through this URL, instead of checking settings. Give several as URL,URL.",
+)
+@click.option("--queue-prefix", metavar="NAME", help="With --endpoint: prefix for the name of the test queue.")
 def command(form: str, endpoint: str | None, queue_prefix: str | None, **given: object) -> None:
-    """Check a configuration, this machine and the servers it names. Changes no data.
+    """Check a configuration, this machine, and the servers that the configuration names. No data is changed.
 
-    Takes the flags of `cqs serve`. Checks whether a server with these settings would start (address, workers, users,
-    declared queues); whether each subscription could deliver; the open-file limit, data directory, journal, disk and
-    certificate; each Redis server (password, version, role, persistence, eviction, memory, clock); and Cassandra
-    (schema, replication, commit log, data centre, clocks, the last repair). Exits with 1 on errors, and with 0 if there
-    are only warnings, such as that nothing listens on the port. To try journal_url, it writes the empty file
-    .write-check there. It asks public_url whether a server takes calls.
+    The command takes the flags of `cqs serve`. It checks whether a server with these settings would start (address,
+    workers, users, declared queues), and whether each subscription could deliver. On this machine, it checks the
+    open-file limit, data directory, journal, disk and certificate.
 
-    With --endpoint it takes no settings, and acts as a client with the key in the AWS_* variables: on a queue of its
-    own, it sends, receives and deletes a small and a large message, and waits for a long poll of 20 seconds.
+    For each Redis server, it checks the password, version, role, persistence, eviction, memory and clock. For
+    Cassandra, it checks the schema, replication, commit log, data centre, clocks and last repair. To test journal_url,
+    it writes the empty file .write-check there. It also checks whether a server takes calls at public_url.
+
+    With --endpoint, the command takes no settings and acts as a client, using the access key in the AWS_* variables. On
+    a test queue of its own, it sends, receives and deletes a small and a large message, and waits for a long poll of 20
+    seconds.
+
+    The exit code is 1 if there are errors. It is 0 if there are only warnings, such as that nothing listens on the
+    port.
     """
     if endpoint is None and queue_prefix is not None:
         raise click.UsageError("--queue-prefix needs --endpoint")

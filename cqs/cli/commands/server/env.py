@@ -35,20 +35,25 @@ _PROFILE_KEYS = ("aws_access_key_id", "credential_process", "role_arn", "sso_acc
 
 @click.command(cls=SettingsCommand)
 @with_settings
-@click.option("--sts", is_flag=True, help="Also send all STS calls here. Only GetCallerIdentity is answered.")
+@click.option(
+    "--sts", is_flag=True, help="Also send all calls for AWS STS to this server, which answers only GetCallerIdentity."
+)
 @click.option(
     "--keys/--no-keys",
     default=None,
-    help="Replace your keys with dummy ones, or print none, as for an EC2 instance's role.",
+    help="--keys replaces your access keys with dummy keys. --no-keys prints no keys, for example to keep using"
+    " an EC2 instance's role.",
 )
 def command(sts: bool, keys: bool | None, **given: object) -> None:
-    """Print the environment variables that point AWS clients here: `eval $(cqs env)`.
+    """Print the environment variables that point AWS clients at this server. Apply them with `eval $(cqs env)`.
 
-    Reads the same settings as `cqs serve`, so give it the same --port or --config. It then tries the server, unless
-    that has a public_url, and says on standard error what is missing. Your own keys and region stay, whether they are
-    in variables or in your AWS profile. Without any, you get dummy keys if the server accepts them.
+    The command reads the same settings as `cqs serve`, so give it the same --port or --config. Unless public_url is
+    set, the command also tries to reach the server, and reports on standard error what is missing.
 
-    AWS CLI 2 and all current SDKs read AWS_ENDPOINT_URL_SQS and AWS_ENDPOINT_URL_SNS; AWS CLI 1 does not and needs
+    Your own keys and region are kept, whether they are in variables or in your AWS profile. If you have no keys, you
+    get dummy keys, provided that the server accepts them.
+
+    AWS CLI 2 and all current SDKs read AWS_ENDPOINT_URL_SQS and AWS_ENDPOINT_URL_SNS. AWS CLI 1 does not, and needs
     `aws --endpoint-url $AWS_ENDPOINT_URL_SQS sqs ...`.
     """
     config = load_settings(given).config

@@ -30,7 +30,9 @@ _KEPT = values.size(0, 1_000_000_000_000_000)
 
 def _with_location(inner: Callable[..., None]) -> Callable[..., None]:
     """Adds the options that say where the journal is."""
-    config = click.option("--config", "config_path", metavar="FILE", help="TOML file with settings; also CQS_CONFIG.")
+    config = click.option(
+        "--config", "config_path", metavar="FILE", help="TOML file with the server's settings. [default: CQS_CONFIG]"
+    )
     folder = click.option(
         "--dir", "folder", metavar="FOLDER", help="Directory of the journal. [default: from the settings]"
     )
@@ -75,7 +77,7 @@ def command(ctx: click.Context, /, **place: str | None) -> None:
 @command.command("list")
 @_in_folder
 def list_files(folder: Path) -> None:
-    """List the files, oldest first."""
+    """List the journal's files, oldest first."""
     _refuse_missing(folder)
     found = find_files(folder)
     rows = [
@@ -89,7 +91,12 @@ def list_files(folder: Path) -> None:
 
 @command.command()
 @click.option(
-    "-n", "--lines", "count", type=click.IntRange(0, 1_000_000), default=10, help="Number of events. [default: 10]"
+    "-n",
+    "--lines",
+    "count",
+    type=click.IntRange(0, 1_000_000),
+    default=10,
+    help="Number of events to print. [default: 10]",
 )
 @click.option("-f", "--follow", is_flag=True, help="Print new events of all workers as they are written, until Ctrl-C.")
 @_in_folder
@@ -116,12 +123,14 @@ def tail(folder: Path, count: int, follow: bool) -> None:
     "--keep",
     required=True,
     metavar="SIZE",
-    help='Total size of closed files to keep, such as "1GB"; 0 deletes them all.',
+    help="Total size of the closed files to keep, such as 1GB. 0 deletes all closed files.",
 )
 @_in_folder
 def prune_files(folder: Path, keep: str) -> None:
-    """Delete the oldest closed files, after closing those that dead processes left open. The time that deleted files
-    cover can no longer be audited."""
+    """Delete the oldest closed journal files. Files that dead processes left open are closed first.
+
+    You can't audit the period that the deleted files covered.
+    """
     try:
         bytes_max = _KEPT.read(keep)
     except ValueError as error:

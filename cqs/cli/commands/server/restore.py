@@ -20,16 +20,30 @@ from cqs.util.clock import SystemClock
 @click.command()
 @click.argument("file", type=click.Path(exists=True, dir_okay=False, path_type=Path))
 @click.option("--data-dir", metavar="FOLDER", help="Data directory of the server. [default: from the settings]")
-@click.option("--config", "config_path", metavar="FILE", help="TOML file with settings; also CQS_CONFIG.")
-@click.option("--master-key-file", metavar="FILE", help="Master key of the server, if it is not in the data directory.")
-@click.option("--replace", is_flag=True, help="If the data directory has data, move that into a folder inside it.")
-@click.option("--without-master-key", is_flag=True, help="Go on if the master key is lost: no access key will work.")
-@click.option("--allow-damaged", is_flag=True, help="If the backup is damaged, restore all that can be read.")
+@click.option(
+    "--config", "config_path", metavar="FILE", help="TOML file with the server's settings. [default: CQS_CONFIG]"
+)
+@click.option(
+    "--master-key-file",
+    metavar="FILE",
+    help="File with the server's master key, if the key is not in the data directory.",
+)
+@click.option(
+    "--replace", is_flag=True, help="If the data directory already has data, move the old data into a subfolder."
+)
+@click.option(
+    "--without-master-key", is_flag=True, help="Restore even though the master key is lost. No access key will work."
+)
+@click.option(
+    "--allow-damaged", is_flag=True, help="If the backup is damaged, restore everything that can still be read."
+)
 def command(file: Path, replace: bool, without_master_key: bool, allow_damaged: bool, **given: object) -> None:
-    """Make FILE, written by `cqs backup`, the data of an embedded server. Stop the server first.
+    """Restore a server on SQLite from FILE, a backup that `cqs backup` wrote. Stop the server first.
 
-    Nothing is changed unless FILE is intact and the server's master key decrypts what is encrypted in it. Messages sent
-    since the backup are lost, and those deleted since then return, as do users and keys that were revoked since then.
+    Nothing is changed unless FILE is intact and the server's master key can decrypt the encrypted data in FILE.
+
+    Messages that were sent after the backup are lost. Messages that were deleted after the backup come back, and so do
+    users and keys that were revoked after the backup.
     """
     config = load_settings(given).config
     master = find_cipher(config)

@@ -16,14 +16,17 @@ from cqs.util.interrupt import loading
 def command(**given: object) -> None:
     """Run the server until SIGTERM or Ctrl-C.
 
-    Serves both protocols of Amazon SQS on one port and needs no other service. An acknowledged send or delete is on
-    disk. By default any credentials are accepted, and an access key of twelve digits is the account id; see --auth.
-    /health tells whether the process is alive, /ready whether it can serve requests.
+    The server speaks both protocols of Amazon SQS on one port, and needs no other service. A send or delete is on disk
+    before it is acknowledged. By default, any credentials are accepted, and a twelve-digit access key is used as the
+    account id; see --auth. /health reports whether the process is alive, and /ready reports whether it can serve
+    requests.
 
-    On SIGTERM the server answers waiting polls, finishes the requests in progress and exits with 0; a second SIGTERM
-    ends it at once. Flags take precedence over CQS_* environment variables, these over the TOML file, and the file
-    over the defaults: see `cqs config`. SIGHUP reloads the certificate and the users file, or stops a server that has
-    neither.
+    Flags override CQS_* environment variables, the variables override the TOML file, and the file overrides the
+    defaults. `cqs config` shows the result.
+
+    On SIGTERM, the server answers waiting polls, finishes the requests in progress and exits with 0. A second SIGTERM
+    ends the server at once. SIGHUP reloads the certificate and the users file. If the server has neither, SIGHUP stops
+    the server.
 
     \b
     Examples:

@@ -26,15 +26,15 @@ _NAMED_MAX = 10
 
 @click.command()
 @click.argument("folder")
-@click.option("--replace", is_flag=True, help="Replace files that differ from this version's.")
+@click.option("--replace", is_flag=True, help="Replace files that differ from the files of this version.")
 def command(folder: str, replace: bool) -> None:
-    """Write the manual (docs/), the examples (examples/) and the files for deployment (deploy/) to FOLDER.
+    """Write the manual (docs/), the examples (examples/) and the deployment files (deploy/) to FOLDER.
 
-    deploy/ has the alert rules, Prometheus's configuration, the dashboard, the Helm chart, and the files for systemd,
-    HAProxy and Docker. The manual's screenshots and raw benchmark results are only in the repository.
+    deploy/ contains the alert rules, the Prometheus configuration, the dashboard, the Helm chart, and the files for
+    systemd, HAProxy and Docker. The manual's screenshots and the raw benchmark results are only in the repository.
 
-    FOLDER is created if it is missing, and its other files stay. If a file there differs from this version's, nothing
-    is written without --replace.
+    FOLDER is created if it is missing, and other files in it are left alone. If FOLDER has a different version of one
+    of the files, nothing is written unless you give --replace.
     """
     if folder in ("", "-"):
         raise click.BadParameter("name a folder, such as . for the current one", param_hint="FOLDER")

@@ -34,9 +34,9 @@ COUNTED_MAX = 100
 @click.argument("subscriber", required=False)
 @click.option("-n", "--count", type=click.IntRange(1), default=10, show_default=True, help="How many copies to show.")
 def kept(session: Session, topic: str, subscriber: str | None, count: int) -> None:
-    """Show the copies that SUBSCRIBER has refused, and why.
+    """Show the copies of published messages that SUBSCRIBER refused and CQS has kept, with the reasons.
 
-    Without SUBSCRIBER, list the subscriptions that have such copies or can't deliver.
+    Without SUBSCRIBER, list the subscriptions that have kept copies or can't deliver.
     """
     if subscriber is None:
         warn_of_no_effect("without SUBSCRIBER", "count")
@@ -58,11 +58,13 @@ def kept(session: Session, topic: str, subscriber: str | None, count: int) -> No
 @retrying_command
 @click.argument("topic")
 @click.argument("subscriber")
-@click.option("--dead-letters", "is_dead", is_flag=True, help="Send the subscription's dead letters instead.")
+@click.option(
+    "--dead-letters", "is_dead", is_flag=True, help="Send the subscription's dead letters instead of its kept copies."
+)
 def redrive(session: Session, topic: str, subscriber: str, is_dead: bool) -> None:
-    """Send the kept copies to SUBSCRIBER again.
+    """Send the copies that SUBSCRIBER refused to SUBSCRIBER again.
 
-    Those that it refuses again stay, and the command fails.
+    If SUBSCRIBER refuses any copies again, those copies are kept and the command fails.
     """
     arn, sent, refused, reason, token = find_subscription(session.client, topic, subscriber), 0, 0, "", None
     skipped = 0
@@ -88,7 +90,7 @@ def redrive(session: Session, topic: str, subscriber: str, is_dead: bool) -> Non
 @click.argument("subscriber")
 @click.option("--yes", "is_sure", is_flag=True, help="Confirm the deletion.")
 def purge(session: Session, topic: str, subscriber: str, is_sure: bool) -> None:
-    """Delete the copies that are kept for SUBSCRIBER."""
+    """Delete the refused copies that are kept for SUBSCRIBER."""
     size = ""
     if not is_sure:
         with suppress(CqsError):

@@ -38,13 +38,20 @@ def ls(session: Session, prefix: str) -> None:
 
 @server_command
 @click.argument("name")
-@click.option("--fifo", "is_fifo", is_flag=True, help="A FIFO topic: adds .fifo to NAME.")
-@click.option("-a", "--attribute", multiple=True, metavar="NAME=VALUE", help="For example Policy=file://policy.json.")
+@click.option("--fifo", "is_fifo", is_flag=True, help="Create a FIFO topic. This adds .fifo to NAME.")
+@click.option(
+    "-a",
+    "--attribute",
+    multiple=True,
+    metavar="NAME=VALUE",
+    help="A topic attribute, such as Policy=file://policy.json.",
+)
 @click.option("-t", "--tag", multiple=True, metavar="NAME=VALUE")
 def create(session: Session, name: str, is_fifo: bool, attribute: Sequence[str], tag: Sequence[str]) -> None:
     """Create a topic and print its ARN.
 
-    A NAME that ends in .fifo makes a FIFO topic. Succeeds if it exists already with the same attributes.
+    A NAME that ends in .fifo makes a FIFO topic. If the topic already exists with the same attributes, the command
+    succeeds.
     """
     attributes = read_queue_attributes(attribute)
     arn = create_topic(session.client, add_fifo_suffix(name) if is_fifo else name, attributes, pairs("--tag", tag))
@@ -86,7 +93,9 @@ def show(session: Session, topic: str) -> None:
 @click.argument("topic")
 @click.option("--yes", "is_sure", is_flag=True, help="Confirm the deletion.")
 def delete(session: Session, topic: str, is_sure: bool) -> None:
-    """Delete a topic, its subscriptions and the messages that wait for its webhooks; the queues stay."""
+    """Delete a topic, its subscriptions, and the messages that are waiting for its webhooks. Subscribed queues are
+    kept.
+    """
     confirmed(is_sure, f"deleting the topic {topic}, its subscriptions and the messages that wait for its webhooks")
     arn = find_topic(session.client, topic)
     session.client.call_sns("DeleteTopic", TopicArn=arn)
@@ -97,25 +106,45 @@ def delete(session: Session, topic: str, is_sure: bool) -> None:
 @server_command
 @click.argument("topic")
 @click.argument("subscriber")
-@click.option("--filter", "policy", metavar="JSON", help="A filter policy; also file://PATH, or - for standard input.")
 @click.option(
-    "--filter-on", type=click.Choice(list(FILTER_SCOPES)), help="What it is matched against. [default: attributes]"
+    "--filter",
+    "policy",
+    metavar="JSON",
+    help="Filter policy, given as JSON, as file://PATH, or as - for standard input.",
 )
-@click.option("--raw", "is_raw", is_flag=True, help="Deliver body and attributes as published, without the envelope.")
+@click.option(
+    "--filter-on",
+    type=click.Choice(list(FILTER_SCOPES)),
+    help="Part of the message that the filter is matched against. [default: attributes]",
+)
+@click.option(
+    "--raw",
+    "is_raw",
+    is_flag=True,
+    help="Deliver the body and attributes as published, without the JSON envelope of SNS.",
+)
 @click.option(
     "--dead-letter",
     metavar="QUEUE",
-    help="Gets what SUBSCRIBER does not take; a missing one is created, and keeps 14 days.",
+    help="Queue for messages that SUBSCRIBER refuses. If missing, it is created with a retention period of 14 days.",
 )
-@click.option("--delivery-policy", metavar="JSON", help="A webhook's retries and rate; also file://PATH, or -.")
 @click.option(
-    "--webhook", "is_webhook", is_flag=True, help="SUBSCRIBER is a webhook, though it looks like a queue's URL."
+    "--delivery-policy",
+    metavar="JSON",
+    help="A webhook's retries and rate, given as JSON, as file://PATH, or as - for standard input.",
+)
+@click.option(
+    "--webhook",
+    "is_webhook",
+    is_flag=True,
+    help="Treat SUBSCRIBER as a webhook even though it looks like a queue's URL.",
 )
 @click.option(
     "--allow-topic",
     "is_allowing",
     is_flag=True,
-    help="Let the topic send, in the policies of the queue and the dead-letter queue; for auth = enforced.",
+    help="Change the policies of the queue and the dead-letter queue to let the topic send. Use this with auth "
+    "= enforced.",
 )
 def subscribe(
     session: Session,
@@ -131,8 +160,9 @@ def subscribe(
 ) -> None:
     """Subscribe a queue, a webhook's URL or an e-mail address, and print the subscription's ARN.
 
-    Succeeds if it is subscribed already with these options. A webhook is pending until its receiver confirms, and
-    repeating the command asks the receiver again. An e-mail address stays pending.
+    If the subscription already exists with these options, the command succeeds. A webhook's subscription is pending
+    until the receiver confirms it, and repeating the command asks the receiver again. The subscription of an e-mail
+    address always stays pending.
 
     To change a subscription's options, use the console or `aws sns set-subscription-attributes`.
     """
@@ -190,15 +220,17 @@ def subscribe(
 @server_command
 @click.argument("topic")
 @click.argument("subscriber")
-@click.option("--yes", "is_sure", is_flag=True, help="End it although messages wait for SUBSCRIBER.")
+@click.option(
+    "--yes", "is_sure", is_flag=True, help="End the subscription even if messages are waiting for SUBSCRIBER."
+)
 def unsubscribe(session: Session, topic: str, subscriber: str, is_sure: bool) -> None:
-    """End a subscription, also if its queue is gone.
+    """End a subscription, even if its queue has been deleted.
 
-    Needs --yes while messages wait for SUBSCRIBER. A webhook's backlog is then discarded, and kept copies expire unless
-    you subscribe it again.
+    If messages are waiting for SUBSCRIBER, you must give --yes. A webhook's backlog is then discarded, and kept copies
+    expire unless you subscribe SUBSCRIBER again.
 
-    A queue of another account than the topic's is given by its URL or ARN. The receiver of a pending webhook may be
-    asked to confirm once more, unless SUBSCRIBER is the subscription's ARN.
+    If the queue belongs to a different account than the topic, give the queue's URL or ARN. The receiver of a pending
+    webhook may be asked to confirm once more, unless SUBSCRIBER is the subscription's ARN.
     """
     arn = find_subscription(session.client, topic, subscriber, may_ask=True)
     if not is_sure:
@@ -218,11 +250,13 @@ def unsubscribe(session: Session, topic: str, subscriber: str, is_sure: bool) ->
     "--attribute",
     multiple=True,
     metavar="NAME=VALUE",
-    help="A message attribute: a String, or a Number where a pool needs one.",
+    help="A message attribute. Its type is String, or Number where a pool needs a number.",
 )
-@click.option("--number", multiple=True, metavar="NAME=VALUE", help="One of type Number, for numeric filters.")
-@click.option("--group", metavar="ID", help="MessageGroupId.")
-@click.option("--dedup-id", metavar="ID", help="MessageDeduplicationId.")
+@click.option(
+    "--number", multiple=True, metavar="NAME=VALUE", help="A message attribute of type Number, for numeric filters."
+)
+@click.option("--group", metavar="ID", help="Message group (MessageGroupId).")
+@click.option("--dedup-id", metavar="ID", help="Deduplication id (MessageDeduplicationId).")
 def publish(
     session: Session,
     topic: str,
@@ -233,7 +267,7 @@ def publish(
     group: str | None,
     dedup_id: str | None,
 ) -> None:
-    """Publish BODY, or standard input if it is - or missing. Prints the message id."""
+    """Publish BODY, and print the message id. If BODY is - or missing, the body is read from standard input."""
     if topic.endswith(".fifo") and not group:
         raise click.UsageError(f"{topic} is a FIFO topic: each message needs a --group")
     typed = {"String": read_attributes(attribute), "Number": read_attributes(number, "--number")}
@@ -259,10 +293,9 @@ command = AliasedGroup(
     commands={
         str(one.name): one for one in (ls, create, show, delete, subscribe, unsubscribe, publish, kept, redrive, purge)
     },
-    help="""SNS topics: a published message goes to every subscribed queue and webhook whose filter it matches.
-
-    TOPIC is a name or an ARN. SUBSCRIBER is a queue, a webhook's URL, an e-mail address, or a subscription's ARN.
-    """,
+    help="Manage SNS topics. A published message goes to every subscribed queue and webhook whose filter it "
+    "matches.\n\nTOPIC is a name or an ARN. SUBSCRIBER is a queue, a webhook's URL, an e-mail address, or a "
+    "subscription's ARN.",
 )
 
 

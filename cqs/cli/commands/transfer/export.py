@@ -37,20 +37,26 @@ has a Checksum of all others. If that is wrong, the import ends with a warning.
 @with_epilog(_DETAILS)
 @retrying_command
 @click.argument("queues", metavar="[QUEUE]...", nargs=-1)
-@click.option("-f", "--file", "path", default="-", metavar="FILE", help="Where to write. [default: standard output]")
-@click.option("--no-messages", is_flag=True, help="Only queues and topics; this works with any SQS server.")
-@click.option("--allow-incomplete", is_flag=True, help="Warn of messages that can't be exported, and go on.")
-@click.option("--one-account", is_flag=True, help="Leave out other accounts on purpose.")
+@click.option("-f", "--file", "path", default="-", metavar="FILE", help="File to write. [default: standard output]")
+@click.option(
+    "--no-messages",
+    is_flag=True,
+    help="Export only queues and topics, without messages. This works with any SQS server.",
+)
+@click.option("--allow-incomplete", is_flag=True, help="Warn about messages that can't be exported, and continue.")
+@click.option("--one-account", is_flag=True, help="Confirm that you mean to leave out the server's other accounts.")
 def command(
     session: Session, queues: Sequence[str], path: str, no_messages: bool, allow_incomplete: bool, one_account: bool
 ) -> None:
-    """Write your account's queues and topics, or the named queues, and their messages, for `cqs import`.
+    """Export your account's queues and topics, or only the named queues, with their messages. `cqs import` reads the
+    result.
 
-    Nothing is received or changed. Every message that stays in its queue meanwhile is included, in any state, or the
-    command fails. FILE is replaced only if it is an export, and only by a complete one. The passwords of webhooks are
-    written only to a regular FILE, which only you can read.
+    The export does not receive or change any message. It includes every message that stays in its queue during the
+    export, whatever the message's state; otherwise the command fails. If you need an exact copy, stop senders and
+    receivers first.
 
-    Stop senders and receivers first if you need an exact copy.
+    An existing FILE is replaced only if it is an earlier export and the new export is complete. The passwords of
+    webhooks are written only if FILE is a regular file, which only you can then read.
     """
     if queues:
         warn_of_no_effect("with named queues", "one_account")

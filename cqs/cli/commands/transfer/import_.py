@@ -39,14 +39,17 @@ with --file. A copy that a subscriber refused, or that waited for a webhook, is 
 @retrying_command
 @click.argument("path", metavar="[FILE]", default=STDIN)
 @click.option("--skip", type=click.IntRange(0), default=0, metavar="N", help="Leave out the first N messages.")
-@click.option("--restart", is_flag=True, help="Do not continue an interrupted import: store all messages again.")
+@click.option("--restart", is_flag=True, help="Store all messages again, instead of continuing an interrupted import.")
 @click.option("--no-verify", is_flag=True, help="Ignore checksums and counts, for a file that was edited or cut off.")
 def command(session: Session, path: str, skip: int, restart: bool, no_verify: bool) -> None:
-    """Create the queues and topics of FILE (or standard input), written by `cqs export`, and add its messages.
+    """Create the queues and topics in FILE, and add its messages. FILE is an export that `cqs export` wrote. Without
+    FILE, the command reads standard input.
 
-    A file is verified before anything is written, a pipe line by line. What exists keeps its settings, subscriptions
-    and messages. After a failure or a kill, run the command again: it continues, and stores no message twice. Once it
-    has succeeded, importing the file again adds its messages again.
+    A file is verified before anything is written, whereas a pipe is verified line by line. Existing queues and topics
+    keep their settings, subscriptions and messages.
+
+    If the import fails or is killed, run the command again. The import then continues, and stores no message twice.
+    After an import has succeeded, importing the same file again adds its messages a second time.
     """
     name = STDIN_NAME if path == STDIN else path
     with click.open_file(path, "rb") as file, showing_progress() as show:

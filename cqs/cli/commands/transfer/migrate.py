@@ -42,16 +42,22 @@ behind, create that queue first.
 @with_epilog(_DETAILS)
 @retrying_command
 @click.argument("queues", metavar="[QUEUE]...", nargs=-1)
-@click.option("--from", "source", required=True, metavar="URL", help="The endpoint of the server to empty.")
-@click.option("--profile", metavar="NAME", help="The AWS profile for the source. [default: as in AWS's SDKs]")
-@click.option("--region", metavar="NAME", help="The source's region. [default: from its URL, else as in AWS's SDKs]")
-@click.option("--dry-run", is_flag=True, help="Only show the queues, their counts and the warnings; change nothing.")
+@click.option(
+    "--from", "source", required=True, metavar="URL", help="URL of the source server, whose queues will be emptied."
+)
+@click.option("--profile", metavar="NAME", help="AWS profile for the source. [default: chosen as in the AWS SDKs]")
+@click.option(
+    "--region", metavar="NAME", help="Region of the source. [default: from its URL, or else chosen as in the AWS SDKs]"
+)
+@click.option(
+    "--dry-run", is_flag=True, help="Show the queues, their message counts and any warnings without changing anything."
+)
 @click.option("--follow", is_flag=True, help="Keep moving new messages until Ctrl-C.")
 @click.option(
     "--wait",
     type=click.IntRange(0),
     metavar="SECONDS",
-    help=f"How long to wait for delayed and in-flight messages while none moves. [default: {_WAIT_S}]",
+    help=f"How long to wait for delayed and in-flight messages while no message is being moved. [default: {_WAIT_S}]",
 )
 @click.option(
     "--visibility-timeout",
@@ -61,7 +67,9 @@ behind, create that queue first.
     metavar="SECONDS",
     help="How long the source hides a batch that is being moved.",
 )
-@click.option("--yes", "is_sure", is_flag=True, help="Move the messages although this server runs in memory.")
+@click.option(
+    "--yes", "is_sure", is_flag=True, help="Move the messages even though this server keeps its data only in memory."
+)
 def command(
     session: Session,
     queues: Sequence[str],
@@ -74,14 +82,17 @@ def command(
     visibility_timeout: int,
     is_sure: bool,
 ) -> None:
-    """Copy all queues and topics of another SQS server, or the named queues with their dead-letter queues, and move
-    their messages here.
+    """Copy the queues and topics of another SQS server to this server, and move their messages. If you name queues,
+    only those queues and their dead-letter queues are migrated.
 
-    A message is deleted at the source once it is stored here. The command fails if any is left there. After a failure
-    or a kill, run it again: nothing is lost, and only the batches that were under way may arrive twice. If this server
-    needs other keys than AWS_ACCESS_KEY_ID, set TO_AWS_ACCESS_KEY_ID and TO_AWS_SECRET_ACCESS_KEY.
+    Each message is deleted at the source once it is stored here. The command fails if any message is left at the
+    source. If the command fails or is killed, run it again. Nothing is lost, and only the batches that were being moved
+    may arrive twice.
 
-    Amazon's counts can lag by a minute, so stop the producers that long before the last run.
+    If this server needs a different access key from the one in AWS_ACCESS_KEY_ID, set TO_AWS_ACCESS_KEY_ID and
+    TO_AWS_SECRET_ACCESS_KEY.
+
+    Amazon's message counts can lag by a minute, so stop the producers at least a minute before the last run.
     """
     if follow and wait is not None:
         raise click.UsageError("--follow waits for ever, so it takes no --wait")

@@ -30,17 +30,25 @@ paused until you run the command again, which may repeat some messages.
 @retrying_command
 @click.argument("pool")
 @click.argument("tenant")
-@click.option("--to", required=True, metavar="URL", help="The target pool; on the same server also its name.")
-@click.option("--must-exist", is_flag=True, help="Fail, and not only warn, if neither pool knows the tenant.")
-@click.option("--yes", "is_sure", is_flag=True, help="Move the messages although the other server runs in memory.")
+@click.option(
+    "--to", required=True, metavar="URL", help="URL of the target pool, or its name if it is on the same server."
+)
+@click.option("--must-exist", is_flag=True, help="Fail instead of warning if neither pool knows the tenant.")
+@click.option(
+    "--yes",
+    "is_sure",
+    is_flag=True,
+    help="Move the messages even though the target server keeps its data only in memory.",
+)
 def command(session: Session, pool: str, tenant: str, to: str, must_exist: bool, is_sure: bool) -> None:
-    """Move the messages and own limits of TENANT from POOL to another pool, on this or another CQS server.
+    """Move the messages of TENANT, and the limits set for it, from POOL to another pool on this or another CQS server.
 
-    The tenant is paused in POOL until it is empty; messages in flight finish or time out. A move that was interrupted
-    has lost nothing: run it again. If the target needs other keys, set TO_AWS_ACCESS_KEY_ID and
-    TO_AWS_SECRET_ACCESS_KEY.
+    The tenant is paused in POOL until it has no messages left there. Messages in flight either finish or time out. If
+    the move is interrupted, nothing is lost, and you can run the command again. If the target needs a different access
+    key, set TO_AWS_ACCESS_KEY_ID and TO_AWS_SECRET_ACCESS_KEY.
 
-    Later sends are delivered from the old pool: point the senders at the new one, then run the command again.
+    Messages that are sent to the old pool after the move are delivered from the old pool. Point the senders at the new
+    pool, and then run the command again.
     """
     if not tenant or "/" in tenant:
         raise click.BadParameter("expected the part of a message group before its first /", param_hint="TENANT")
