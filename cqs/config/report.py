@@ -186,8 +186,8 @@ The address to listen on always comes from CQS's own setting `host`.
 Either file implies `purge_wait = false` and `lenient_attributes = true`.
 
 ElasticMQ's HOCON file may include other files and substitute variables, but CQS never fetches URLs. If a goaws file
-has several environments, CQS reads the environment `Local`. CQS also creates a
-queue that is named only as a subscriber.
+has several environments, CQS reads the environment `Local`. CQS also creates a queue that is named only as a
+subscriber.
 
 If `auth` is `open`, programs may keep using the names that the other server gave them, such as
 `arn:aws:sns::queue:events` or `http://localhost:4100/dev/orders`. Responses always contain ordinary ARNs and URLs.

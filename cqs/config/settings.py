@@ -60,8 +60,8 @@ class Backends:
     redis_password: str = setting(
         "",
         values.text(is_secret=True),
-        "Password of the Redis servers that `cqs redis add` adds. If empty, CQS uses the password of the first server"
-        " in `redis`.",
+        "Password of the Redis servers that `cqs redis add` adds. If empty, CQS uses the password of the first server "
+        "in `redis`.",
     )
     redis_sentinel_user: str = setting(
         "", values.text("name"), "User name for Redis Sentinel, if the Sentinels have their own user."
@@ -118,8 +118,8 @@ class Backends:
     cassandra_tls_ca: str = setting(
         "",
         values.path("file", "the path of a file"),
-        "CA file that verifies the certificates of the Cassandra nodes. If empty, CQS trusts the system's certificate"
-        " authorities.",
+        "CA file that verifies the certificates of the Cassandra nodes. If empty, CQS trusts the system's certificate "
+        "authorities.",
     )
     cassandra_tls_name: str = setting(
         "",
@@ -221,8 +221,8 @@ class Bounds:
     header_timeout_ms: int = setting(
         10_000,
         values.duration(100, _HOUR_MS),
-        "Time allowed for a request's headers to arrive, counted from the request's first byte or from the opening of"
-        " the connection.",
+        "Time allowed for a request's headers to arrive, counted from the request's first byte or from the opening of "
+        "the connection.",
     )
     body_timeout_ms: int = setting(
         60_000,
@@ -239,8 +239,8 @@ class Bounds:
         256_000_000,
         values.size(0, 1_000_000_000_000),
         "Memory for all requests that are being received or served, not counting the first 16 kB of each connection. "
-        "Must be at least body_max. When the memory runs out, the request that has been arriving for the longest time"
-        " gets ServiceUnavailable.",
+        "Must be at least body_max. When the memory runs out, the request that has been arriving for the longest time "
+        "gets ServiceUnavailable.",
     )
     answer_memory: int = setting(
         256_000_000,
@@ -293,8 +293,8 @@ class Listening:
         "127.0.0.1,::1",
         values.text("host", pattern=r"[^\s,]+(,[^\s,]+)*", expects="host names or addresses, with commas between"),
         "Host names or addresses to listen on, separated by commas. The server's own URL uses the first entry. "
-        "0.0.0.0 means all IPv4 addresses, and :: means all IPv6 addresses. On a machine without IPv6, ::1 and :: are"
-        " skipped unless they come first.",
+        "0.0.0.0 means all IPv4 addresses, and :: means all IPv6 addresses. On a machine without IPv6, ::1 and :: are "
+        "skipped unless they come first.",
     )
     port: int = setting(
         9324, values.integer(0, 65_535), "Port to listen on. With 0, the server picks a free port and prints it."
@@ -347,8 +347,8 @@ class Storage:
     mark_config_map: str = setting(
         "",
         values.text("name", pattern=r"[a-z0-9.-]*", expects="the name of a ConfigMap"),
-        "Kubernetes ConfigMap in which a pair or a cluster records which store it has used, so that a new pod refuses"
-        " a store that has lost its data. The Helm chart sets this name. If empty, the record is kept only in "
+        "Kubernetes ConfigMap in which a pair or a cluster records which store it has used, so that a new pod refuses "
+        "a store that has lost its data. The Helm chart sets this name. If empty, the record is kept only in "
         "data_dir.",
     )
     is_in_memory: bool = setting(False, values.switch(), "Keep everything in memory. Nothing survives a restart.")
@@ -398,8 +398,8 @@ class Behaviour:
     region: str = setting(
         Unset.REGION,
         values.text(pattern=r"[a-z0-9-]{1,32}", expects='a region such as "us-east-1"'),
-        "Region that appears in queue ARNs. If region is not set and auth is open, a new queue gets the region of the"
-        " client that creates it.",
+        "Region that appears in queue ARNs. If region is not set and auth is open, a new queue gets the region of the "
+        "client that creates it.",
     )
     account: str = setting(
         "000000000000",
@@ -459,23 +459,23 @@ class Security:
         values.choice("open", "signed", "enforced"),
         "How requests are checked. With open, any credentials are accepted. With signed, a request must be signed "
         "(Signature Version 4) with an access key of this server, reaches only the queues of the key's account, and "
-        "is subject to any Deny in their policies. With enforced, the policy of a queue or topic can also admit other"
-        " accounts.",
+        "is subject to any Deny in their policies. With enforced, the policy of a queue or topic can also admit other "
+        "accounts.",
     )
     master_key: str = setting(
         "",
         values.text("keys", pattern=_MASTER_KEYS, expects="32 bytes in base64, or several such separated by commas",
                     is_secret=True),
         "Key that encrypts access keys and the server's other secrets. If you give several keys, the first key "
-        "encrypts and any key can decrypt. If empty, CQS generates a key in data_dir. Servers that share a store need"
-        " the same key.",
+        "encrypts and any key can decrypt. If empty, CQS generates a key in data_dir. Servers that share a store need "
+        "the same key.",
     )  # fmt: skip
     is_encrypt_messages: bool = setting(
         False,
         values.switch(),
         "Encrypt new messages in all queues, not only in queues that ask for encryption. If you lose the master key, "
-        "you lose the messages. Once this setting has been on, the store stays encrypted and needs that key; see "
-        "allow_plain_messages.",
+        "you lose the messages. Once this setting has been on, the store needs that key, and encryption stays on "
+        "until you set allow_plain_messages.",
     )
     is_allow_plain_messages: bool = setting(
         False,
@@ -598,8 +598,8 @@ class Journaling:
     journal: str = setting(
         "off",
         values.choice("off", "sampled", "full"),
-        "Record what happens to messages in a journal, which audits and replays read. full records every message, and"
-        " sampled records a sample (see journal_sample).",
+        "Record what happens to messages in a journal, which audits and replays read. full records every message, and "
+        "sampled records a sample (see journal_sample).",
     )
     journal_dir: str = setting(
         "",

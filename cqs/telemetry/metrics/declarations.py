@@ -171,8 +171,8 @@ QUEUE_DELAYED = _depth(
 )
 QUEUE_OLDEST = _depth(
     "oldest_message_age_seconds",
-    "Age of the oldest visible or in-flight message, however often it was received. The value is 0 if there is no"
-    " such message.",
+    "Age of the oldest visible or in-flight message, however often it was received. The value is 0 if there is no "
+    "such message.",
     "ApproximateAgeOfOldestMessage",
 )
 QUEUE_RETENTION = _depth("retention_seconds", "Retention period of the queue.")
@@ -193,8 +193,8 @@ POOL_ZONES = _depth(
 POOL_PAUSED = _depth("pool_paused_tenants", "Paused tenants of a pool.")
 TENANT_VISIBLE = _depth(
     "pool_tenant_messages_visible",
-    "Visible messages of each of a pool's ten largest tenants, counted about every 15 seconds. Only a scrape that"
-    " is local or presents metrics_token gets this metric.",
+    "Visible messages of each of a pool's ten largest tenants, counted about every 15 seconds. Only a scrape that "
+    "is local or presents metrics_token gets this metric.",
     labels=TENANT_LABELS,
 )
 TENANT_OLDEST = _depth(
@@ -429,15 +429,15 @@ STORE_LOST = _declare(
 CACHE_SERVERS = _declare(
     "cqs_cache_servers",
     Kind.GAUGE,
-    "Redis servers in the list of this node's data centre. The state is `in` for a server in use, and `out` while"
-    " other servers serve its queues.",
+    "Redis servers in the list of this node's data centre. The state is `in` for a server in use, and `out` while "
+    "other servers serve its queues.",
     labels=("state",),
 )
 CACHE_MEMORY = _declare(
     "cqs_cache_memory_ratio",
     Kind.GAUGE,
-    "Memory that a Redis server uses, as a share of its maxmemory, or of its machine's memory if maxmemory is not"
-    " set. Evictable keys count as free. The value is 0 while the server is not connected.",
+    "Memory that a Redis server uses, as a share of its maxmemory, or of its machine's memory if maxmemory is not "
+    "set. Evictable keys count as free. The value is 0 while the server is not connected.",
     labels=("server",),
 )
 CACHE_TROUBLE = _declare(
@@ -462,8 +462,8 @@ CALLS_WAITING = _declare("cqs_waiting_calls", Kind.GAUGE, "Calls that wait to be
 CALLS_SHED = _declare(
     "cqs_calls_shed_total",
     Kind.COUNTER,
-    "Calls refused with status 429, and receives answered without messages, because of overload. The value should"
-    " be 0.",
+    "Calls refused with status 429, and receives answered without messages, because of overload. The value should "
+    "be 0.",
 )
 CALLS_PIPELINED = _declare(
     "cqs_calls_pipelined_total",

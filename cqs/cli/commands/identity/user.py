@@ -70,8 +70,8 @@ def command() -> None:
 @click.option(
     "--account",
     metavar="ID",
-    help="The user's twelve-digit account id. A new account is created if necessary. [default: the server's own"
-    " account]",
+    help="The user's twelve-digit account id. A new account is created if necessary. [default: the server's own "
+    "account]",
 )
 @click.option(
     "--role", type=_ROLES, help="The user's role. [default: operator, if you give --policy, --send or a similar option]"

@@ -41,8 +41,8 @@ _PROFILE_KEYS = ("aws_access_key_id", "credential_process", "role_arn", "sso_acc
 @click.option(
     "--keys/--no-keys",
     default=None,
-    help="--keys replaces your access keys with dummy keys. --no-keys prints no keys, for example to keep using"
-    " an EC2 instance's role.",
+    help="--keys replaces your access keys with dummy keys. --no-keys prints no keys, for example to keep using "
+    "an EC2 instance's role.",
 )
 def command(sts: bool, keys: bool | None, **given: object) -> None:
     """Print the environment variables that point AWS clients at this server. Apply them with `eval $(cqs env)`.
