@@ -50,7 +50,8 @@ def apply(
     user: str | None,
     password_file: str | None,
 ) -> None:
-    """Create the keyspace and any missing tables, and update the tables of an earlier version.
+    """Create or update the keyspace and its tables. Missing tables are created, and the tables of an earlier version
+    are updated.
 
     Run this command once per cluster, from one machine. Run it again before an upgrade, and after you change the
     keyspace's replication. If the schema is up to date, nothing changes.

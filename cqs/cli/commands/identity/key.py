@@ -71,7 +71,7 @@ def delete(session: IdentitySession, key_id: str, yes: bool) -> None:
 
 
 @identity_command(
-    command, "reseal", "Encrypt all secrets again with the first master key, so that you can remove older master keys."
+    command, "reseal", "Encrypt all secrets again with the first master key. You can then remove the older master keys."
 )
 def reseal(session: IdentitySession) -> None:
     done = session.call(shapes.ResealKeysRequest(), shapes.ResealKeysResult)

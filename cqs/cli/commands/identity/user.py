@@ -192,7 +192,7 @@ def change_policy(
 @identity_command(
     command,
     "can",
-    "Show whether a user may perform an action on a queue or topic, and why.\n\nRESOURCE is a name, an ARN or *. "
+    "Show whether a user may perform an action, and why.\n\nRESOURCE is the name or ARN of a queue or topic, or *. "
     "The command exits with 1 if the action is not allowed.",
 )
 @click.argument("name")

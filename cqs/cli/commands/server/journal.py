@@ -101,7 +101,7 @@ def list_files(folder: Path) -> None:
 @click.option("-f", "--follow", is_flag=True, help="Print new events of all workers as they are written, until Ctrl-C.")
 @_in_folder
 def tail(folder: Path, count: int, follow: bool) -> None:
-    """Print the last events of the newest file in order, one JSON object per line."""
+    """Print the last events of the newest journal file. The events are printed in order, one JSON object per line."""
     (_refuse_parent if follow else _refuse_missing)(folder)
     found = sorted(find_files(folder), key=_is_open)
     read = 0

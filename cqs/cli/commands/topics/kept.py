@@ -34,7 +34,7 @@ COUNTED_MAX = 100
 @click.argument("subscriber", required=False)
 @click.option("-n", "--count", type=click.IntRange(1), default=10, show_default=True, help="How many copies to show.")
 def kept(session: Session, topic: str, subscriber: str | None, count: int) -> None:
-    """Show the copies of published messages that SUBSCRIBER refused and CQS has kept, with the reasons.
+    """Show the copies that SUBSCRIBER refused, and why. A copy is what one subscription gets of a published message.
 
     Without SUBSCRIBER, list the subscriptions that have kept copies or can't deliver.
     """

@@ -93,8 +93,8 @@ def show(session: Session, topic: str) -> None:
 @click.argument("topic")
 @click.option("--yes", "is_sure", is_flag=True, help="Confirm the deletion.")
 def delete(session: Session, topic: str, is_sure: bool) -> None:
-    """Delete a topic, its subscriptions, and the messages that are waiting for its webhooks. Subscribed queues are
-    kept.
+    """Delete a topic and its subscriptions. Messages that are waiting for its webhooks are deleted too. Subscribed
+    queues are kept.
     """
     confirmed(is_sure, f"deleting the topic {topic}, its subscriptions and the messages that wait for its webhooks")
     arn = find_topic(session.client, topic)
@@ -158,7 +158,7 @@ def subscribe(
     is_webhook: bool,
     is_allowing: bool,
 ) -> None:
-    """Subscribe a queue, a webhook's URL or an e-mail address, and print the subscription's ARN.
+    """Subscribe a queue, a webhook's URL or an e-mail address. The command prints the subscription's ARN.
 
     If the subscription already exists with these options, the command succeeds. A webhook's subscription is pending
     until the receiver confirms it, and repeating the command asks the receiver again. The subscription of an e-mail
