@@ -24,8 +24,8 @@ SECTIONS = {
         "env": ("server.env", "Print the environment variables that point AWS clients at CQS."),
         "config": ("server.config", "Show every setting, its value and where it came from."),
         "doctor": ("server.doctor", "Check a configuration, this machine and the servers in use."),
-        "backup": ("server.backup", "Back up a server on SQLite to a file."),
-        "restore": ("server.restore", "Restore a server on SQLite from a backup."),
+        "backup": ("server.backup", "Back up a server's SQLite database to a file."),
+        "restore": ("server.restore", "Restore a server's SQLite database from a backup."),
         "unpack": ("server.unpack", "Write the manual, alert rules and deployment files to a folder."),
     },
     "Queues and messages": {
@@ -110,7 +110,7 @@ def cli() -> None:
     """CQS, a durable queue server compatible with Amazon SQS.
 
     Start with `cqs serve`. `cqs COMMAND --help` describes a command. `cqs unpack FOLDER` writes the manual to a folder.
-    Paths that begin with docs/ are pages of that manual.
+    In help and error messages, a path that begins with docs/ is a page of that manual.
     """
 
 

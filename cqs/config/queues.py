@@ -29,7 +29,7 @@ KEYS = {
         "Name of the queue; required.",
         "1 to 80 letters, digits, - and _, ending in .fifo for a FIFO queue",
     ),
-    "account": Key("", "Account that owns the queue. The default is the setting account.", "twelve digits in quotes"),
+    "account": Key("", "Account that owns the queue. The default is the setting `account`.", "twelve digits in quotes"),
     "attributes": Key(
         "",
         "Attributes, by their SQS names. Times and sizes take units.",
@@ -38,13 +38,13 @@ KEYS = {
     "tags": Key("", "Tags of the queue.", "a table of names and strings, numbers or booleans"),
     "dead_letter": Key(
         "",
-        "Dead-letter queue, in the same account; declared in this file, in any order, or existing already. "
-        "A new one keeps messages for 14 days, unless its attributes say otherwise.",
+        "Dead-letter queue in the same account. It must already exist or be declared anywhere in this file. A new "
+        "dead-letter queue keeps messages for 14 days by default.",
         "the name of a queue",
     ),
     "max_receive_count": Key(
         str(REDRIVE_COUNT_DEFAULT),
-        "How often a message is received before it moves to dead_letter, which must be given, too.",
+        "Number of receives after which a message moves to the dead-letter queue. Requires dead_letter.",
         f"a whole number from {REDRIVE_COUNT_MIN} to {REDRIVE_COUNT_MAX}",
     ),
 }

@@ -27,7 +27,8 @@ class Backends:
         "",
         values.connection_string(),
         "PostgreSQL database that stores everything, as a libpq connection string. The PG* environment variables "
-        "supply any missing parts. Servers with the same database and schema form a pair.",
+        "supply any missing parts. Servers with the same database and schema form a pair: one is active, the other a "
+        "standby.",
     )
     postgres_password_file: str = setting(
         "",
@@ -85,14 +86,13 @@ class Backends:
     redis_memory: int = setting(
         512_000_000,
         values.size(0, 1_000_000_000_000),
-        "Once a Redis server uses this much memory, CQS puts no more message bodies in it. CQS lowers this limit to "
-        "half of the server's maxmemory if necessary.",
+        "Once a Redis server uses this much memory, or half of its maxmemory, CQS puts no more message bodies in it.",
     )
     cassandra: tuple[str, ...] = setting(
         (),
         _HOSTS,
-        "Cassandra nodes that store the messages. If empty, messages are stored in PostgreSQL if `postgres` is set, "
-        "and otherwise in SQLite in data_dir.",
+        "Cassandra nodes that store the messages. If neither this setting nor `postgres` is set, CQS uses SQLite in "
+        "data_dir.",
     )
     cassandra_port: int = setting(9042, values.integer(1, 65_535), "Port of the Cassandra nodes.")
     cassandra_keyspace: str = setting(
@@ -107,8 +107,7 @@ class Backends:
     cassandra_writes: str = setting(
         "local",
         values.choice("local", "each"),
-        "Which data centres must store a send or a delete before CQS acknowledges it: only the local data centre, or "
-        "each data centre.",
+        "Which data centres must store a send or a delete before CQS acknowledges it.",
     )
     cassandra_user: str = setting("", values.text("name"), "User name for Cassandra.")
     cassandra_password: str = setting("", values.text(is_secret=True), "Password for Cassandra.")
@@ -153,8 +152,8 @@ class Clustering:
     node_url: str = setting(
         "",
         values.base_url(),
-        "URL at which other servers, cqs.client and links in the console reach this node. If empty, CQS uses "
-        "public_url, or else host and port, with the machine's name in place of 0.0.0.0 or ::.",
+        "URL at which other servers, the Python client cqs.client and links in the console reach this node. If empty, "
+        "CQS uses public_url, or else the settings host and port. The machine's name then replaces 0.0.0.0 or ::.",
     )
     workers: int = setting(
         1,
@@ -166,13 +165,13 @@ class Clustering:
         60_000,
         values.duration(1_000, 600_000),
         "Period over which the autoscaler averages the load of a shard. If the average exceeds a limit, the queue "
-        "gets more shards, or its producers move to other shards. Only the leader's setting is used.",
+        "gets more shards, or its producers move to other shards. Only the value on the cluster's leader is used.",
     )
     scale_in_after_ms: int = setting(
         300_000,
         values.duration(1_000, 3_600_000),
-        "The autoscaler removes a shard from a queue once the other shards could have carried the load at half their "
-        "limits for this long.",
+        "How long a queue's load must stay low before the autoscaler removes a shard. Low means that the other shards "
+        "could carry the load at half their limits.",
     )
 
 
@@ -183,14 +182,14 @@ class Pairing:
     pair_lease_ms: int = setting(
         4_000,
         values.duration(1_000, 60_000),
-        "How long the active server may be silent. A standby takes over one second after this time has passed. CQS "
-        "extends the time while commits are slow.",
+        "How long the active server may go without renewing its lease. A standby takes over one second later. CQS "
+        "lengthens the lease while commits are slow.",
     )
     hold_timeout_ms: int = setting(
         20_000,
         values.duration(0, 600_000),
-        "How long a call waits while no server of the pair is active. With 0, calls are neither held nor forwarded, "
-        "and a standby answers with status 503.",
+        "How long a call waits while no server of the pair is active. With 0, calls do not wait, and a standby "
+        "answers with status 503 instead of forwarding them.",
     )
     is_disk_replicated: bool = setting(
         False,
@@ -201,8 +200,8 @@ class Pairing:
     database_capacity: int = setting(
         10_000_000_000,
         values.size(1_000_000, 10**15),
-        "Space available for the database on PostgreSQL's disk, not counting the write-ahead log. This value is used "
-        "only for an alert.",
+        "Space available for the database on PostgreSQL's disk, not counting the write-ahead log. Only an alert uses "
+        "this value.",
     )
 
 
@@ -227,8 +226,8 @@ class Bounds:
     body_timeout_ms: int = setting(
         60_000,
         values.duration(100, _HOUR_MS),
-        "Time allowed for a request's body to arrive. This is also how long a client may go without reading any of "
-        "its response.",
+        "Time allowed for a request's body to arrive. Also the longest that a client may pause while reading a "
+        "response.",
     )
     body_max: int = setting(
         6_356_992,
@@ -239,8 +238,8 @@ class Bounds:
         256_000_000,
         values.size(0, 1_000_000_000_000),
         "Memory for all requests that are being received or served, not counting the first 16 kB of each connection. "
-        "Must be at least body_max. When the memory runs out, the request that has been arriving for the longest time "
-        "gets ServiceUnavailable.",
+        "Must be at least body_max. When the memory runs out, the oldest request that is still arriving gets "
+        "ServiceUnavailable.",
     )
     answer_memory: int = setting(
         256_000_000,
@@ -251,9 +250,9 @@ class Bounds:
     shed_after_ms: int = setting(
         5_000,
         values.duration(0, _HOUR_MS),
-        "How long an overload may last before CQS rejects calls. Once a queue's calls have had to wait for this long "
-        "without a break, a call that has waited for one second gets RequestThrottled. A receive gets an empty "
-        "response instead.",
+        "How long an overload may last before CQS rejects calls. A queue is overloaded while its calls have to wait "
+        "without a break. After this time, a call that has waited for one second gets RequestThrottled. A receive "
+        "gets an empty response instead.",
     )
     header_max: int = setting(
         16_384, values.size(1_000, 1_000_000), "Maximum size of a request's first line and headers together."
@@ -302,7 +301,7 @@ class Listening:
     is_open_to_network: bool = setting(
         False,
         values.switch(),
-        "Allow host to be a non-loopback address while auth is open. Anyone who can reach the port may then do "
+        "Allow listening on a non-loopback address while auth is open. Anyone who can reach the port may then do "
         "anything.",
     )
     public_url: str = setting(
@@ -321,7 +320,8 @@ class Listening:
         _LOCAL_ORIGINS,
         values.origins(),
         "Origins of the web pages that may call the API (CORS). Requests with any other Origin header are refused. "
-        "`:*` matches any port. If auth is open, the server also answers GET requests addressed to these host names.",
+        "`:*` matches any port. If auth is open, these host names are also accepted in the Host header of a GET "
+        "request.",
     )
     tls_cert: str = setting(
         "",
@@ -341,13 +341,13 @@ class Storage:
     data_dir: str = setting(
         "~/.local/share/cqs",
         values.path("folder", "the path of a folder", is_needed=True),
-        "Directory that holds the SQLite database, the journal and the log of changes. CQS creates the directory if "
-        "it is missing.",
+        "Directory that holds the SQLite database, the event journal and the log of changes to queues, topics and "
+        "users. CQS creates it if necessary.",
     )
     mark_config_map: str = setting(
         "",
         values.text("name", pattern=r"[a-z0-9.-]*", expects="the name of a ConfigMap"),
-        "Kubernetes ConfigMap in which a pair or a cluster records which store it has used, so that a new pod refuses "
+        "Kubernetes ConfigMap in which a pair or a cluster records which store it has used. A new pod can then refuse "
         "a store that has lost its data. The Helm chart sets this name. If empty, the record is kept only in "
         "data_dir.",
     )
@@ -369,13 +369,13 @@ class Storage:
         256_000_000,
         values.size(0, 1_000_000_000_000),
         "Memory for caching message bodies. One queue may use at most two thirds of this memory. Bodies that do not "
-        "fit are read from the store when they are received.",
+        "fit are read from the store.",
     )
     cache_window: int = setting(
         120_000,
         values.integer(10, 1_000_000_000),
         "Maximum number of visible messages that the cache holds for each queue, or for each shard of a queue. "
-        "Further messages wait in the store. The limit does not apply to pools and fair queues.",
+        "Further messages wait in the store. The limit does not apply to pools or SQS fair queues.",
     )
     is_leases: bool = setting(
         True,
@@ -398,7 +398,7 @@ class Behaviour:
     region: str = setting(
         Unset.REGION,
         values.text(pattern=r"[a-z0-9-]{1,32}", expects='a region such as "us-east-1"'),
-        "Region that appears in queue ARNs. If region is not set and auth is open, a new queue gets the region of the "
+        "Region that appears in queue ARNs. If you do not set it and auth is open, a new queue gets the region of the "
         "client that creates it.",
     )
     account: str = setting(
@@ -414,7 +414,7 @@ class Behaviour:
     template_parameters: tuple[str, ...] = setting(
         (),
         values.listed(r".+", 'values such as "Stage=dev"'),
-        "Parameters of the CloudFormation template that `--config` names.",
+        "Parameters of the CloudFormation template in `--config`, such as `Stage=dev`.",
     )
     is_purge_wait: bool = setting(
         True, values.switch(), "Refuse to purge a queue twice within 60 seconds, as AWS does."
@@ -427,8 +427,8 @@ class Behaviour:
     is_lenient_attributes: bool = setting(
         False,
         values.switch(),
-        "Make CreateQueue log and ignore unknown attributes. Also accept, without a warning, topic tags and policies "
-        "that AWS refuses.",
+        "Make CreateQueue log and ignore unknown attributes. Also do not warn about topic tags and policies that AWS "
+        "would refuse.",
     )
     is_auto_create: bool = setting(
         False,
@@ -458,9 +458,9 @@ class Security:
         "open",
         values.choice("open", "signed", "enforced"),
         "How requests are checked. With open, any credentials are accepted. With signed, a request must be signed "
-        "(Signature Version 4) with an access key of this server, reaches only the queues of the key's account, and "
-        "is subject to any Deny in their policies. With enforced, the policy of a queue or topic can also admit other "
-        "accounts.",
+        "(Signature Version 4) with an access key of this server. The key reaches only its account's queues, and any "
+        "Deny in their policies applies. enforced is like signed, but the policy of a queue or topic can also admit "
+        "other accounts.",
     )
     master_key: str = setting(
         "",
@@ -474,14 +474,13 @@ class Security:
         False,
         values.switch(),
         "Encrypt new messages in all queues, not only in queues that ask for encryption. If you lose the master key, "
-        "you lose the messages. Once this setting has been on, the store needs that key, and encryption stays on "
-        "until you set allow_plain_messages.",
+        "you lose the messages. Once this setting has been on, the store always needs the master key. Encryption "
+        "stays on until you set allow_plain_messages.",
     )
     is_allow_plain_messages: bool = setting(
         False,
         values.switch(),
-        "Stop encrypting all queues in a store that has been used with encrypt_messages. You must also turn "
-        "encrypt_messages off.",
+        "End the encryption that encrypt_messages turned on. You must also turn encrypt_messages off.",
     )
     users_file: str = setting(
         "",
@@ -505,8 +504,8 @@ class Notifications:
         (),
         values.hosts(),
         "Hosts that webhooks may call, given as names, `*.domain`, `*`, addresses or networks. A private address is "
-        "allowed only if its network is listed. If empty, no host is allowed, except `localhost` when auth is open "
-        "and host is a loopback address.",
+        "allowed only if its network is listed. If empty, none are allowed, except that a server with open auth on a "
+        "loopback address may call `localhost`.",
     )
     webhook_timeout_ms: int = setting(
         15_000,
@@ -552,8 +551,8 @@ class Monitoring:
         values.text(
             "token", pattern=r"[A-Za-z0-9._~+/=-]*", expects="letters, digits and . _ ~ + / = -", is_secret=True
         ),
-        "Bearer token that /metrics and /jmx require. If empty, a server that checks access keys shows these pages "
-        "only on its own machine, to the system user who runs the server and to the user prometheus.",
+        "Bearer token that /metrics and /jmx require. If empty and auth is not open, only two system users on the "
+        "server's machine may read these pages: prometheus and the user who runs the server.",
     )
     is_console: bool = setting(
         True,
@@ -587,7 +586,7 @@ class Monitoring:
     queue_series_patterns: tuple[str, ...] = setting(
         (),
         values.name_patterns(),
-        "Patterns of queue names. Half of queue_series is reserved for the queues that match.",
+        "Patterns of queue names, such as `orders-*`. Half of queue_series is reserved for the queues that match.",
     )
 
 
@@ -598,20 +597,20 @@ class Journaling:
     journal: str = setting(
         "off",
         values.choice("off", "sampled", "full"),
-        "Record what happens to messages in a journal, which audits and replays read. full records every message, and "
-        "sampled records a sample (see journal_sample).",
+        "Keep a journal of what happens to messages, for `cqs audit`. The journal covers every message (full) or a "
+        "sample (see journal_sample).",
     )
     journal_dir: str = setting(
         "",
         values.path("folder", "the path of a folder"),
-        "Directory of the journal. If empty, CQS uses the directory `journal` in data_dir. With in_memory, a journal "
-        "needs this setting.",
+        "Directory of the journal. If empty, CQS uses the directory `journal` in data_dir. Required for a journal "
+        "with in_memory.",
     )
     journal_url: str = setting(
         "",
         values.archive_url(),
-        "Bucket or existing shared directory to which closed journal files are uploaded. A bucket needs the optional "
-        "dependency s3 and the AWS_* environment variables.",
+        "S3 bucket or existing shared directory to which closed journal files are uploaded. A bucket needs the "
+        "optional dependency s3 and the AWS_* environment variables.",
     )
     journal_node: str = setting(
         "",

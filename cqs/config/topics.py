@@ -28,7 +28,9 @@ KEYS = {
     "name": Key(
         "", "Name of the topic; required.", "1 to 256 letters, digits, - and _, ending in .fifo for a FIFO topic"
     ),
-    "account": queues.KEYS["account"]._replace(help="Account that owns the topic. The default is the setting account."),
+    "account": queues.KEYS["account"]._replace(
+        help="Account that owns the topic. The default is the setting `account`."
+    ),
     "attributes": queues.KEYS["attributes"]._replace(help="Attributes, by their SNS names."),
     "tags": queues.KEYS["tags"]._replace(help="Tags of the topic."),
     "subscription": Key("", "Its subscriptions.", "tables with the following keys"),
@@ -44,15 +46,17 @@ SUBSCRIPTION_KEYS = {
     "filter_on": Key(
         "attributes", "Part of the message that the filter is matched against.", " or ".join(FILTER_SCOPES)
     ),
-    "raw": Key("false", "Delivers body and attributes as published, without the envelope.", "true or false"),
+    "raw": Key("false", "Deliver the body and attributes as published, without SNS's JSON envelope.", "true or false"),
     "dead_letter": Key(
-        "", "Queue for messages that the subscriber refuses. An empty value removes this option.", "the name of a queue"
+        "",
+        "Queue for messages that the subscriber refuses. An empty value removes the redrive policy.",
+        "the name of a queue",
     ),
     "delivery_policy": Key(
         "", "DeliveryPolicy of a webhook. An empty value removes the policy.", "a table, or JSON in quotes"
     ),
     "optional": Key(
-        "false", "If the server refuses this subscription, it logs a warning and starts anyway.", "true or false"
+        "false", "If true, the server starts with a warning even if it refuses this subscription.", "true or false"
     ),
 }
 WEBHOOK_URL = re.compile(r"https?://\S+")

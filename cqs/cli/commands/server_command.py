@@ -68,8 +68,8 @@ def server_command(function: Callable[..., None], kind: type[Client] = Client) -
     @click.option(
         "--endpoint",
         metavar="URL",
-        help="URL of the server. For a pair, give both as URL,URL. [default: AWS_ENDPOINT_URL_SQS, or from the "
-        "settings]",
+        help="URL of the server. For a pair of servers, give URL,URL. [default: AWS_ENDPOINT_URL_SQS, or from the "
+        "server's settings]",
     )
     @click.option("-o", "--output", "form", type=click.Choice(["table", "json"]), default="table")
     @wraps(function)

@@ -113,7 +113,7 @@ def _read_queue_name(text: str) -> str | None:
 
 _BACKOFF_RULE = "a delay such as 30s or a rising range such as 10s-15m, with units, between 1s and 12h"
 _HINT = threshold(HINT_MAX, "messages")
-_KEY_RULE = f"at most {KMS_KEY_MAX} characters, all of XML 1.0"
+_KEY_RULE = f"at most {KMS_KEY_MAX} characters that XML 1.0 allows"
 _ENCRYPTS = "[Encrypts the queue's messages](../guides/security.md#encrypt-messages)"
 # fmt: off
 ATTRIBUTES = {one.name: one for one in (
@@ -139,12 +139,14 @@ ATTRIBUTES = {one.name: one for one in (
                    Kind(JSON, partial(parse_redrive_allow, "RedriveAllowPolicy"), write_redrive_allow),
                    Fits.ALL, "Which queues may use this queue as their dead-letter queue.", "Queues that may use it"),
     QueueAttribute("KmsMasterKeyId", "kms_key_id", Kind(_KEY_RULE, _read_key, refusal=f"Must have {_KEY_RULE}."),
-                   Fits.ALL, f"{_ENCRYPTS} with the master key. CQS never calls AWS KMS.", "KMS key id"),
+                   Fits.ALL,
+                   f"{_ENCRYPTS} with the server's master key, unless `auth` is `open`. CQS never calls AWS KMS.",
+                   "KMS key id"),
     QueueAttribute("KmsDataKeyReusePeriodSeconds", "kms_reuse_s",
                    number(limits.KMS_REUSE_S_MIN, limits.KMS_REUSE_S_MAX, SECONDS), Fits.ALL,
                    "CQS reports this value to clients, but does not use it.", "Key reuse"),
     QueueAttribute("SqsManagedSseEnabled", "is_sse_managed", SWITCH, Fits.ALL,
-                   f"{_ENCRYPTS} if you set it yourself. Unless `auth` is `open`, the default is false.",
+                   f"{_ENCRYPTS}. If `auth` is `open`, it has no effect. Otherwise the default is false.",
                    "Managed encryption"),
     QueueAttribute("FifoQueue", "is_fifo", SWITCH, Fits.FIFO,
                    "Makes the queue a FIFO queue. A queue's type can't be changed later.", "FIFO"),
@@ -157,7 +159,8 @@ ATTRIBUTES = {one.name: one for one in (
                    "Deduplication scope"),
     QueueAttribute("FifoThroughputLimit", "throughput_limit",
                    choice({ThroughputLimit.QUEUE: "Queue", ThroughputLimit.GROUP: "Message group"}), Fits.FIFO,
-                   "A limit per message group requires deduplication per message group.", "Throughput limit per"),
+                   "A limit per message group (high throughput mode) requires deduplication per message group.",
+                   "Throughput limit per"),
 )}
 FLOW_TAGS = (
     RATE := Tag("cqs:rate", "rate", Kind(f"a number of deliveries a second from {RATE_MIN} to {RATE_MAX}", _read_rate),
@@ -176,7 +179,7 @@ FLOW_TAGS = (
 )
 _TAGS = (
     *FLOW_TAGS,
-    PAUSED := Tag("cqs:paused", "", Kind("true, false, or an end such as 2030-01-31T08:00:00Z", read_pause_end,
+    PAUSED := Tag("cqs:paused", "", Kind("true, false, or an end time such as 2030-01-31T08:00:00Z", read_pause_end,
                   write_pause_end), Fits.ALL, "[Stops deliveries](../guides/operations.md#pause-a-queue)."),
     POOL := Tag("cqs:pool", "", words("true", "false"), Fits.STANDARD,
                 "Makes the queue a [pool](../guides/pools.md)."),
@@ -194,7 +197,7 @@ _TAGS = (
                     "returning them."),
     SHARDS := Tag("cqs:shards", "",
                   Kind(f"a count from 1 to {SHARDS_MAX}, or a range such as 1-{SHARDS_MAX}", _read_shards), Fits.ALL,
-                  "The number of [shards](../guides/shards.md). With a range, a standard queue is autoscaled."),
+                  "The number of [shards](../guides/shards.md). A range makes a standard queue *autoscaled*."),
     AUTOSCALE := Tag("cqs:autoscale", "", words("dry-run", "on"), Fits.AUTOSCALED,
                      "With dry-run, the autoscaler records its decisions but does not carry them out."),
     Tag("cqs:shard-rate", "rate", threshold(10_000_000, "messages a second"), Fits.AUTOSCALED,
@@ -202,14 +205,15 @@ _TAGS = (
     Tag("cqs:shard-bandwidth", "bandwidth", threshold(100_000_000_000, "bytes a second"), Fits.AUTOSCALED,
         "Highest data rate that one shard should carry."),
     Tag("cqs:shard-latency", "latency_ms", threshold(20_000, "milliseconds"), Fits.AUTOSCALED,
-        "Limit on the mean time that a message waits while a receive is also waiting."),
+        "Highest mean time that one shard should take to hand a message to a waiting receive."),
     Tag("cqs:shard-clients", "clients", threshold(1_000_000, "producers and listeners"), Fits.AUTOSCALED,
-        "Highest number of clients that one shard should serve."),
+        "Most clients that one shard should serve. A listener is a waiting long poll."),
     Tag(EXPIRED_TAG, "", words(DEAD_LETTER), Fits.ALL,
         "Expired messages [move to the dead-letter queue](extensions.md#dead-lettering-expired-messages)."),
     HINT := Tag("cqs:consistency-hint", "", Kind(f"a whole number from 1 to {HINT_MAX}, or auto",
                 lambda text: HINT_AUTO if text == "auto" else _HINT.read(text)), Fits.STANDARD,
-                "While Redis is unavailable, [trades order for fewer duplicates](extensions.md#consistency-hint)."),
+                "While Redis is unavailable, receives pick at random among this many oldest messages, which "
+                "[reduces duplicates](extensions.md#consistency-hint)."),
 )
 # fmt: on
 TAGS = {one.name: one for one in _TAGS}

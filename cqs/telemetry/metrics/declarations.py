@@ -96,7 +96,7 @@ QUEUE_COUNTERS: dict[str, Metric] = {
         "messages_refused", "Messages refused because the queue had reached its `cqs:max-messages` limit."
     ),
     "from_store": _of_queue(
-        "messages_from_store", "Messages received from the store because the cache was unavailable (fallback)."
+        "messages_from_store", "Messages received from the store because the cache was unavailable."
     ),
     "bodies_from_store": _of_queue(
         "bodies_from_store", "Messages received from the cache whose body had to be read from the store."
@@ -127,9 +127,9 @@ TOPIC_COUNTERS: dict[str, Metric] = {
 """The counters of a topic, by the field of `TopicStats` that feeds them."""
 TOPIC_COPIES = _of_topic(
     "copies",
-    "Copies of published messages for matching subscriptions. The outcome is delivered or, for a refused copy, "
-    "dead_lettered, kept or dropped. A webhook's copy also counts as queued, and as retried after each failed "
-    "call except the last.",
+    "Copies of published messages for matching subscriptions. The outcome is `delivered` or, for a refused copy, "
+    "`dead_lettered`, `kept` or `dropped`. A webhook's copy first counts as `queued`, and as `retried` for each "
+    "retry.",
     "outcome",
 )
 TOPIC_KEPT = _declare(
@@ -155,7 +155,8 @@ MESSAGE_WAIT = _seconds(
 )
 MESSAGE_PROCESSING = _seconds(
     "message_processing",
-    "Time from a message's receive to its delete with the same receipt handle. Pops are not counted.",
+    "Time from a message's receive to its delete with the same receipt handle. Receives that also delete (pops) are "
+    "not counted.",
     *QUEUE_LABELS,
     bounds=MESSAGE_TIME_BOUNDS,
 )
@@ -205,8 +206,8 @@ TENANT_OLDEST = _depth(
 )
 POOL_RANKED = _depth(
     "pool_tenant_ranking_complete",
-    "0 if the ten largest tenants may be incomplete, because the pool has too many tenants to count at once or "
-    "they can't be listed. Otherwise 1 (only pools).",
+    "1 if the list of a pool's ten largest tenants is certain. 0 if the tenants are too many to count at once, or "
+    "can't be listed.",
 )
 SHARD_GAUGES: dict[str, Metric] = {
     "wanted": _depth(
@@ -214,7 +215,8 @@ SHARD_GAUGES: dict[str, Metric] = {
     ),
     "writable": _depth("shards_writable", "Shards that accept sends (only sharded queues)."),
     "readable": _depth(
-        "shards_readable", "Shards that serve receives, whether they are writable or draining (only sharded queues)."
+        "shards_readable",
+        "Shards that serve receives, including those that no longer accept sends (only sharded queues).",
     ),
     "is_at_cap": _depth(
         "shards_at_cap", "1 if the load needs more shards than cqs:shards allows (only sharded queues)."
@@ -232,8 +234,9 @@ QUEUE_PAUSED = _depth(
 )
 QUEUE_HELD_BACK = _depth(
     "queue_held_back",
-    "1 while a limit holds the queue back (only limits that are set). The label limit is rate, concurrency, "
-    "backoff or max-messages. The label is cache while CQS can't count the rate or the concurrency.",
+    "1 while a limit holds the queue back (only limits that are set). The label `limit` is rate, concurrency, backoff "
+    "or max-messages. While an outage of the cache stops CQS from counting the rate or concurrency, the label is "
+    "`cache`.",
     labels=(*QUEUE_LABELS, "limit"),
 )
 QUEUE_STALLED = _declare(
@@ -246,7 +249,7 @@ QUEUE_STALLED = _declare(
 QUEUE_FAILING = _declare(
     "cqs_messages_failing",
     Kind.GAUGE,
-    "Messages or FIFO groups that keep failing, among those that this node samples (only queues that have any). "
+    "Messages or FIFO groups that are redelivered again and again, in this node's sample (only queues that have any). "
     "If queue_series is used up, 20 more queues still get this series.",
     labels=QUEUE_LABELS,
 )
@@ -292,8 +295,9 @@ BACKUP_AGE = _declare(
 REPAIR_AGE = _declare(
     "cqs_repair_age_seconds",
     Kind.GAUGE,
-    "Age of Cassandra's last complete incremental repair. Without a repair, the value is the keyspace's age for "
-    "two days, and then infinite. The value is NaN if the age is unknown, and 0 if the keyspace has one replica.",
+    "Age of Cassandra's last complete incremental repair. If there was none, the value is the keyspace's age, or "
+    "infinite once that exceeds two days. The value is NaN if the age is unknown, and 0 if the keyspace has one "
+    "replica.",
     scope=Scope.SHARED,
 )
 CERTIFICATE_EXPIRY = _declare(
@@ -309,7 +313,8 @@ UNRESOLVED_NAMES = _declare(
 JOURNAL_MISSING = _declare(
     "cqs_journal_missing_events_total",
     Kind.COUNTER,
-    "Events that are missing from this node's event journal. If any are missing, an audit's verdict is unproven.",
+    "Events that are missing from this node's event journal. If any are missing, `cqs audit` gives the verdict "
+    "`unproven`.",
 )
 JOURNAL_UPLOAD_LAG = _declare(
     "cqs_journal_upload_lag_seconds",
@@ -328,15 +333,15 @@ _STORE_BOUNDS = (0.0001, 0.00025, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 
 REQUESTS = _declare(
     "cqs_requests_total",
     Kind.COUNTER,
-    "API calls by action and error code. The code ok means success. The action none means that the request named "
+    "API calls by action and error code. The code `ok` means success. The action `none` means that the request named "
     "no known action.",
     labels=("action", "code"),
 )
 RETRIES = _declare(
     "cqs_retries_recognized_total",
     Kind.COUNTER,
-    "Messages in SDK retries, including batches, that got the result of the first attempt. SendMessage also "
-    "counts the copies of a publish, but does not count FIFO messages.",
+    "Messages in calls that an SDK retried and CQS answered with the first attempt's result, including batches. The "
+    "action SendMessage includes the copies of a publish, but not FIFO messages.",
     labels=("action",),
 )
 REQUEST_SECONDS = _seconds(
@@ -391,7 +396,7 @@ SWEEP_FOUND = _declare(
 TROUBLE = _declare(
     "cqs_trouble",
     Kind.GAUGE,
-    "1 for each problem that /ready lists. The label reason holds the text with which the problem first appeared.",
+    "1 for each problem that /ready lists. The label `reason` is the problem's first description.",
     labels=("reason",),
 )
 DIRTY = _declare("cqs_dirty_shards", Kind.GAUGE, "Queues that are served from the store until their cache is repaired.")
@@ -412,7 +417,7 @@ SYNCHRONOUS_REPLICA = _declare(
     Kind.GAUGE,
     "1 while commits wait for a synchronous replica, or if disk_replicated is set (only with PostgreSQL).",
 )
-CALLS_HELD = _declare("cqs_calls_held", Kind.GAUGE, "Calls that wait for a pair's active server.")
+CALLS_HELD = _declare("cqs_calls_held", Kind.GAUGE, "Calls that wait because no server of the pair is active.")
 CALLS_FORWARDED = _declare(
     "cqs_calls_forwarded_total", Kind.COUNTER, "Calls that were passed on to a pair's active server."
 )
@@ -429,15 +434,15 @@ STORE_LOST = _declare(
 CACHE_SERVERS = _declare(
     "cqs_cache_servers",
     Kind.GAUGE,
-    "Redis servers in the list of this node's data centre. The state is `in` for a server in use, and `out` while "
-    "other servers serve its queues.",
+    "Redis servers of this node's data centre. The state is `in` for a server in use, and `out` for a server whose "
+    "queues others have taken over.",
     labels=("state",),
 )
 CACHE_MEMORY = _declare(
     "cqs_cache_memory_ratio",
     Kind.GAUGE,
-    "Memory that a Redis server uses, as a share of its maxmemory, or of its machine's memory if maxmemory is not "
-    "set. Evictable keys count as free. The value is 0 while the server is not connected.",
+    "Share of its maxmemory that a Redis server uses. Without maxmemory, the share of its machine's memory. Evictable "
+    "keys count as free. The value is 0 while the server is not connected.",
     labels=("server",),
 )
 CACHE_TROUBLE = _declare(
@@ -456,7 +461,7 @@ REQUEST_BYTES = _declare(
 CROWDED_OUT = _declare(
     "cqs_requests_crowded_out_total",
     Kind.COUNTER,
-    "Requests rejected because request_memory was exceeded. The value should be 0.",
+    "Requests rejected because the setting request_memory was exceeded. The value should be 0.",
 )
 CALLS_WAITING = _declare("cqs_waiting_calls", Kind.GAUGE, "Calls that wait to begin because the node is at capacity.")
 CALLS_SHED = _declare(
@@ -468,12 +473,12 @@ CALLS_SHED = _declare(
 CALLS_PIPELINED = _declare(
     "cqs_calls_pipelined_total",
     Kind.COUNTER,
-    "Small sends, receives and deletes that arrived together and were served as one batch (the fast path).",
+    "Small sends, receives and deletes that arrived together and were served as one batch.",
 )
 PIPELINE_FAILURES = _declare(
     "cqs_pipeline_failures_total",
     Kind.COUNTER,
-    "Unexpected errors on the fast path, after which calls were served one by one. The value should be 0.",
+    "Unexpected errors in a batch of pipelined calls, which were then served one by one. The value should be 0.",
 )
 UNREAD_BYTES = _declare("cqs_unread_answer_bytes", Kind.GAUGE, "Bytes of responses that clients have not read yet.")
 CUT_OFF = _declare(
@@ -503,7 +508,8 @@ LEADER = _declare("cqs_leader", Kind.GAUGE, "1 if this node is the leader.")
 COUNTERS_START = _declare(
     "cqs_counters_start_timestamp_seconds",
     Kind.GAUGE,
-    "Unix time at which the counters began at 0. They begin when the server starts, and in a pair at each takeover.",
+    "Unix time at which the counters began at 0. They are reset when the server starts, and in a pair at each "
+    "takeover.",
 )
 BUILD_INFO = _declare(
     "cqs_build_info",

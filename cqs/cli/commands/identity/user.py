@@ -162,7 +162,7 @@ def change_role(session: IdentitySession, name: str, role: str) -> None:
 
 
 @identity_command(
-    command, "policy", "Show a user's policy. With options, replace the whole policy with the one that they describe."
+    command, "policy", "Show or replace a user's policy. If you give options, they describe the whole new policy."
 )
 @click.argument("name")
 @_policy_options

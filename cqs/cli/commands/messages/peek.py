@@ -21,15 +21,23 @@ _TITLES, _JOB_TITLES = ("message id", "group", "received", "bytes", "body"), ("t
 
 @server_command
 @click.argument("queue")
-@click.option("-n", "--count", type=click.IntRange(1), default=10, show_default=True)
-@click.option("--state", type=click.Choice(["ready", "in_flight", "delayed"]), default="ready", show_default=True)
+@click.option(
+    "-n", "--count", type=click.IntRange(1), default=10, show_default=True, help="Maximum number of messages."
+)
+@click.option(
+    "--state",
+    type=click.Choice(["ready", "in_flight", "delayed"]),
+    default="ready",
+    show_default=True,
+    help="Only messages in this state.",
+)
 @selection.with_selection
 @click.option(
     "--scan-limit", type=int, metavar="N", help="Maximum number of messages that one call to the server examines."
 )
 @click.option("--id", "message_id", metavar="ID", help="Show only the message with this id, whatever its state.")
 @click.option(
-    "--traceback", is_flag=True, help="Also print each message's full failure reason and traceback, as --id does."
+    "--traceback", is_flag=True, help="Also print the full reason and traceback of each failed job, as --id does."
 )
 def command(
     session: Session,

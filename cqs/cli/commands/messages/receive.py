@@ -16,7 +16,14 @@ from cqs.util.terminal import escape_text
 
 @server_command
 @click.argument("queue")
-@click.option("-n", "--count", type=click.IntRange(1, RECEIVE_COUNT_MAX), default=1, show_default=True)
+@click.option(
+    "-n",
+    "--count",
+    type=click.IntRange(1, RECEIVE_COUNT_MAX),
+    default=1,
+    show_default=True,
+    help="Maximum number of messages.",
+)
 @click.option(
     "--wait",
     type=Seconds(click.IntRange(0, WAIT_S_MAX)),

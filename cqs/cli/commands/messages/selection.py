@@ -22,8 +22,8 @@ _OPTIONS = (
     click.option(
         "--since",
         metavar="TIME",
-        help=f"Only messages that arrived in this queue at or after this time: {EXAMPLES}. A time without a time "
-        "zone is local time.",
+        help=f"Only messages that arrived in this queue at or after this time: {EXAMPLES}. The default time "
+        "zone is the local one.",
     ),
     click.option("--until", metavar="TIME", help="Only messages that arrived before this time."),
     click.option("--contains", metavar="TEXT", help="Only messages whose body contains this text, ignoring case."),

@@ -38,18 +38,18 @@ _POOL_ATTRIBUTES = (pool_rules.PRIORITY, pool_rules.KEY, pool_rules.KEY_UNTIL, p
     "--format",
     "line_format",
     type=click.Choice([one.value for one in LineFormat]),
-    help="Format of each line with --lines. A text line is a body. A json line is an object with body, "
-    "attributes, delay, group and dedup_id, which override the options. [default: text]",
+    help="Format of the lines for --lines. With text, a line is a body. With json, a line is an object whose keys "
+    "body, attributes, delay, group and dedup_id override the options. [default: text]",
 )
 @click.option(
     "-a",
     "--attribute",
     multiple=True,
     metavar="NAME=VALUE",
-    help="A message attribute. Its type is String, or Number where a pool needs a number. A VALUE of "
-    "file://PATH is read from that file.",
+    help="A message attribute of type String. Attributes that a pool reads as numbers get the type Number. A VALUE "
+    "of file://PATH is read from that file.",
 )
-@click.option("--delay", type=Seconds())
+@click.option("--delay", type=Seconds(), help="How long the message waits before it can be received.")
 @click.option("--group", metavar="ID", help="Message group (MessageGroupId).")
 @click.option(
     "--dedup-id",

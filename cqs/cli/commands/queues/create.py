@@ -27,11 +27,11 @@ from cqs.service.dead_letter_retention import RETENTION_S
     help="Create a FIFO queue. This adds .fifo to NAME and to the name of the dead-letter queue.",
 )
 @click.option("-a", "--attribute", multiple=True, metavar="NAME=VALUE", help=ATTRIBUTE_HELP)
-@click.option("-t", "--tag", multiple=True, metavar="NAME=VALUE")
+@click.option("-t", "--tag", multiple=True, metavar="NAME=VALUE", help="A queue tag.")
 @click.option(
     "--dead-letter",
     metavar="QUEUE",
-    help="The queue's dead-letter queue. If missing, it is created with a retention period of 14 days.",
+    help="Dead-letter queue. If it does not exist, it is created with a retention period of 14 days.",
 )
 @click.option(
     "--max-receives",

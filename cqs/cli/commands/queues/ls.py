@@ -18,7 +18,11 @@ COUNTS = ("ApproximateNumberOfMessages", "ApproximateNumberOfMessagesNotVisible"
 @server_command
 @click.argument("prefix", default="")
 @click.option(
-    "-l", "--long", "is_long", is_flag=True, help="Also show message counts and pauses. This takes one call per queue."
+    "-l",
+    "--long",
+    "is_long",
+    is_flag=True,
+    help="Also show message counts and which queues are paused. This takes one call per queue.",
 )
 @click.option("--with-messages", is_flag=True, help="List only queues that hold messages.")
 def command(session: Session, prefix: str, is_long: bool, with_messages: bool) -> None:

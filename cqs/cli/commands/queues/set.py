@@ -17,7 +17,7 @@ from cqs.model.queue import EXPIRED_TAG, name_of_url
 @server_command
 @click.argument("queue")
 @click.option("-a", "--attribute", multiple=True, metavar="NAME=VALUE", help=ATTRIBUTE_HELP)
-@click.option("-t", "--tag", multiple=True, metavar="NAME=VALUE")
+@click.option("-t", "--tag", multiple=True, metavar="NAME=VALUE", help="A queue tag.")
 @click.option("--untag", multiple=True, metavar="NAME", help="Remove a tag.")
 def command(session: Session, queue: str, attribute: Sequence[str], tag: Sequence[str], untag: Sequence[str]) -> None:
     """Change the attributes and tags of a queue. Without options, show the current attributes and tags."""

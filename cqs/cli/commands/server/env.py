@@ -48,7 +48,7 @@ def command(sts: bool, keys: bool | None, **given: object) -> None:
     """Print the environment variables that point AWS clients at this server. Apply them with `eval $(cqs env)`.
 
     The command reads the same settings as `cqs serve`, so give it the same --port or --config. Unless public_url is
-    set, the command also tries to reach the server, and reports on standard error what is missing.
+    set, the command also calls the server, and warns if the server is unreachable or needs an access key.
 
     Your own keys and region are kept, whether they are in variables or in your AWS profile. If you have no keys, you
     get dummy keys, provided that the server accepts them.

@@ -16,17 +16,16 @@ from cqs.util.interrupt import loading
 def command(**given: object) -> None:
     """Run the server until SIGTERM or Ctrl-C.
 
-    The server speaks both protocols of Amazon SQS on one port, and needs no other service. A send or delete is on disk
-    before it is acknowledged. By default, any credentials are accepted, and a twelve-digit access key is used as the
-    account id; see --auth. /health reports whether the process is alive, and /ready reports whether it can serve
-    requests.
+    The server speaks the JSON and Query protocols of Amazon SQS on one port, and needs no other service. A send or
+    delete is on disk before it is acknowledged. By default, any credentials are accepted (see --auth). A twelve-digit
+    access key is then used as the account id. GET /health reports whether the process is alive, and GET /ready reports
+    whether it can serve requests.
 
     Flags override CQS_* environment variables, the variables override the TOML file, and the file overrides the
     defaults. `cqs config` shows the result.
 
     On SIGTERM, the server answers waiting polls, finishes the requests in progress and exits with 0. A second SIGTERM
-    ends the server at once. SIGHUP reloads the certificate and the users file. If the server has neither, SIGHUP stops
-    the server.
+    ends the server at once. SIGHUP reloads --tls-cert and --users-file. If neither is set, SIGHUP stops the server.
 
     \b
     Examples:

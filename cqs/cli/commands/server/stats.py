@@ -30,9 +30,18 @@ _ROWS = {
 @server_command
 @click.argument("queue", required=False)
 @click.option("--watch", is_flag=True, help="Refresh until Ctrl-C.")
-@click.option("--every", type=Seconds(click.FloatRange(0.1)), default=2.0, show_default=True)
+@click.option(
+    "--every",
+    type=Seconds(click.FloatRange(0.1)),
+    default=2.0,
+    show_default=True,
+    help="Seconds between refreshes with --watch.",
+)
 def command(session: Session, queue: str | None, watch: bool, every: float) -> None:
-    """Show statistics of the server, or of one QUEUE as this node sees it. Ten-minute totals lag by a few seconds."""
+    """Show statistics of the server, or of one QUEUE as that server sees it.
+
+    The totals for the last ten minutes lag by a few seconds.
+    """
     if not watch:
         warn_of_no_effect("without --watch", "every")
     url = None if queue is None else session.client.queue_url(queue)

@@ -34,7 +34,7 @@ COUNTED_MAX = 100
 @click.argument("subscriber", required=False)
 @click.option("-n", "--count", type=click.IntRange(1), default=10, show_default=True, help="How many copies to show.")
 def kept(session: Session, topic: str, subscriber: str | None, count: int) -> None:
-    """Show the copies that SUBSCRIBER refused, and why. A copy is what one subscription gets of a published message.
+    """Show the copies of published messages that SUBSCRIBER refused, and why.
 
     Without SUBSCRIBER, list the subscriptions that have kept copies or can't deliver.
     """
@@ -62,7 +62,7 @@ def kept(session: Session, topic: str, subscriber: str | None, count: int) -> No
     "--dead-letters", "is_dead", is_flag=True, help="Send the subscription's dead letters instead of its kept copies."
 )
 def redrive(session: Session, topic: str, subscriber: str, is_dead: bool) -> None:
-    """Send the copies that SUBSCRIBER refused to SUBSCRIBER again.
+    """Send SUBSCRIBER the refused copies again.
 
     If SUBSCRIBER refuses any copies again, those copies are kept and the command fails.
     """
