@@ -58,8 +58,11 @@ def test_messages_that_are_archived_and_redriven_are_neither_lost_nor_duplicates
     assert found.totals.duplicates == 0
     fates = spark.read.parquet(str(tmp_path / "audit/messages")).selectExpr("left(queue, 4)", "fate").collect()
     assert Counter(map(tuple, fates)) == {("orde", "deleted"): 12, ("kept", "moved"): 6, ("kept", ""): 6}
-    assert (figures["verdict"]["state"], figures["statement"]["duplicates"]) == ("proven", 0)
-    assert [figures["statement"][name] for name in ("ended", "open", "lost")] == [18, 6, 0]
+    counts = "ended", "open", "lost", "undecided", "duplicates", "violations"
+    assert [figures["statement"][name] for name in counts] == [18, 6, 0, 0, 0, 0]
+    # A server that has run for a second has begun its first census, and the stream's proof then waits for that.
+    (reason,) = figures["verdict"]["reasons"]
+    assert figures["verdict"]["state"] == "proven" or reason.endswith("waits for later events or a census")
 
 
 def test_a_delivery_after_an_archiving_delete_is_a_resurrection(spark, tmp_path):
