@@ -7,12 +7,12 @@ import re
 import signal
 import subprocess
 import sys
-import tempfile
 import threading
 from collections.abc import Iterator
 from pathlib import Path
 from urllib.parse import urlsplit
 
+import psutil
 import pytest
 
 from cqs.events import EventName
@@ -33,7 +33,6 @@ pytestmark = pytest.mark.slow
 WORKERS = 3
 SENDS_MAX = 6_000
 """Which worker accepts a connection is a race; among this many connections, each worker wins one."""
-FOLDERS = Path(tempfile.gettempdir())
 
 cluster = [needs("java", "mvn", "redis-server"), pytest.mark.slow]
 
@@ -223,9 +222,10 @@ class TestOthers:
         assert "has no schema in keyspace nowhere" in error
 
     def test_workers_end_with_a_killed_parent_and_leave_nothing(self, flags: list[str]) -> None:
-        before = set(FOLDERS.glob("cqs-siblings-*"))
         with serving(*flags) as server:
             children = named_children_of(server)
+            sockets = [one.laddr for pid in children for one in psutil.Process(pid).net_connections("unix")]
+            (folder,) = {Path(path).parent for path in sockets if "cqs-siblings-" in path}
             server.process.kill()
             wait_until(lambda: not [pid for pid in children if runs(pid)])
-        assert set(FOLDERS.glob("cqs-siblings-*")) - before == set()
+        assert not folder.exists()
