@@ -70,7 +70,7 @@ def test_a_tenant_is_found_paused_limited_and_purged(eye: Eye, sqs: Any) -> None
     page.get_by_label("to continue").fill("acme/ada")
     page.get_by_role("button", name="Purge zone").click()
     expect(flash(page)).to_have_text("The zone acme/ada of steered will be purged in 10 seconds.")
-    expect(page.locator("main")).to_contain_text("No zones")
+    expect(page.locator("main")).to_contain_text("No matching zones")
 
 
 def end(page: Page, name: str, verb: str) -> None:
