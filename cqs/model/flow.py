@@ -15,8 +15,8 @@ class Backoff(msgspec.Struct, frozen=True):
     max_ms: int
 
     def compute_delay_ms(self, receive_count: int, receive_number: int) -> int:
-        """Returns the delay after a message's receive number `receive_count`. It doubles with each receive, and the
-        jitter adds up to a quarter, within `min_ms` and `max_ms`.
+        """Returns the delay of a message that was received `receive_count` times. It doubles with each receive, and
+        the jitter adds up to a quarter, within `min_ms` and `max_ms`.
 
         The jitter comes from the lease's receive number, so a stored lease says when its back-off ends."""
         doubled_ms = self.min_ms << min(receive_count - 1, 20)

@@ -28,7 +28,7 @@ from cqs.model.invocation import ATTEMPT_MAX, WINDOW_MS, Invocation
 CALLS_MAX = 32_768
 """The most calls in the index, of all shards. Each needs about a kilobyte at most."""
 LOGGED_MAX = 512
-"""When the log has this many takes, its older half is dropped."""
+"""When the log has this many takes, its older half leaves it. Takes whose messages remain are indexed."""
 
 
 class _Call(msgspec.Struct, gc=False):

@@ -12,9 +12,7 @@ the other shards have used:
     takes m from shard 0            takes n from shard 1            2 in flight, with a concurrency of 1
 """
 
-import asyncio
 from dataclasses import dataclass
-from weakref import WeakValueDictionary
 
 from msgspec.structs import replace
 
@@ -26,6 +24,7 @@ from cqs.coherence.state.releases import Releases
 from cqs.errors import CacheUnavailable
 from cqs.model.queue import Queue
 from cqs.model.sharding.shard import shard_of
+from cqs.util.locks import KeyedLocks
 
 LOCK_MS = 5_000
 """How long the lock of a node that has died stops the queue."""
@@ -43,17 +42,17 @@ class SharedLimits(Mechanism):
 
     def __post_init__(self) -> None:
         super().__post_init__()
-        self._locks: WeakValueDictionary[int, asyncio.Lock] = WeakValueDictionary()
+        self._locks = KeyedLocks()
 
     async def take(self, queue: Queue, request: TakeRequest) -> Taken:
-        """Takes as `Filler.reconfigure_and_take` does. Only a replay is served while another node has the lock, or
+        """Takes what the other shards leave of the limits. Only a replay is served while another node has the lock, or
         while another shard is not in the cache. Raises CacheUnavailable only for the shard that `queue` stands for."""
         shard, token = shard_of(queue), self.shared.rng.getrandbits(53) or 1
         if request.request_id or request.retry:
             repeated = await self.cache.take(shard, replace(request, in_flight_max=0))
             if repeated.received or repeated.revealed:
                 return repeated
-        async with self._locks.setdefault(queue.uid, asyncio.Lock()):
+        async with self._locks[queue.uid]:
             if not (is_locked := await self._lock(queue, token, LOCK_MS)):
                 return _UNKNOWN if is_locked is None else _BUSY
             try:
