@@ -24,4 +24,4 @@ Besides the terms of docs/reference/glossary.md, the code uses these:
     vesting       the time at which a message becomes ready
 """
 
-__version__ = "0.9.0"
+__version__ = "0.10.0"

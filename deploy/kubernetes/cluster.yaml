@@ -75,7 +75,7 @@ spec:
               podAffinityTerm: {topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {app: "cqs"}}}
       containers:
         - name: cqs
-          image: "registry.invalid/cqs:0.9.0"
+          image: "registry.invalid/cqs:0.10.0"
           args: [serve]
           env:
             - {name: CQS_AUTH, value: "signed"}

@@ -38,7 +38,7 @@ spec:
       securityContext: {"fsGroup":999,"runAsNonRoot":true,"runAsUser":999,"seccompProfile":{"type":"RuntimeDefault"}}
       containers:
         - name: cqs
-          image: "registry.invalid/cqs:0.9.0"
+          image: "registry.invalid/cqs:0.10.0"
           args: [serve]
           env:
             - {name: CQS_AUTH, value: "signed"}
