@@ -231,6 +231,6 @@ ROUTES: tuple[Page | Action, ...] = (
     Page("/changes.csv", changes.download_csv, MANAGE),
     Page("/changes.jsonl", changes.download_jsonl, MANAGE),
     Page("/reports", reports.show_all),
-    Page("/reports/raw/{name:.+}", reports.raw),
+    Page("/report-files/{name:.+}", reports.raw),
     Page("/reports/{name:.+}", reports.show),
 )

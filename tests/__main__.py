@@ -28,7 +28,7 @@ from typing import IO, NoReturn
 
 from deploy.cluster import jars
 from tests import results
-from tests.parts import PARTS
+from tests.parts import PARTS, count_workers
 from tests.results import Counts, Result, format_time
 from tests.sdk.toolchains import NotFetched, java_class_path
 from tests.support.needs import missing_programs
@@ -77,7 +77,7 @@ def main(arguments: list[str]) -> NoReturn:
 
 
 def _run_chosen(options: argparse.Namespace, arguments: list[str]) -> Counts:
-    chosen = ["-n", "4"] if options.all else ["-n", "3", "-m", "not extended"]
+    chosen = ["-n", str(count_workers(options.part))] if options.all else ["-n", "3", "-m", "not extended"]
     part = [f"--part={options.part}"] if options.part else []
     return _run_pytest([*chosen, *part, *arguments], _draw_seed(options.seed) if options.all else options.seed)
 
@@ -129,9 +129,9 @@ def _run_parts(only: str | None, seed: int | None) -> Counts:
 
 def _run_part(part: str, seed: int) -> Counts:
     """Writes the part's drills into the manual's table, also after an interruption."""
-    drilled = results.RECORD.with_name("drill-records") / part
+    drilled, workers = results.RECORD.with_name("drill-records") / part, str(count_workers(part))
     try:
-        return _run_pytest(["-n", "4", "--durations=25", f"--record-drills={drilled}", f"--part={part}"], seed)
+        return _run_pytest(["-n", workers, "--durations=25", f"--record-drills={drilled}", f"--part={part}"], seed)
     finally:
         if drilled.exists():
             from tests.drills.recording import publish  # It imports the server.

@@ -7,9 +7,7 @@ PARTS = {
     "drills-datacenters": r"drills/test_(datacenters|partition|topics|webhooks)\.py",
     "drills-pair": r"drills/test_(pair|unnoticed)\.py",
     "drills-rings": r"drills/test_(rings|maintenance|repair_age|missed_repair)\.py",
-    # Alone: beside other rings on two cores, the small queue would wait for them, and not for the flood.
     "drills-overload": r"drills/test_overload\.py",
-    # Alone too: they compare the rates of different moments.
     "drills-delivery": r"drills/test_(delivery|lost_redis|rate|slow_fifo|slow_redis)\.py",
     "drills": r"drills/|soak/|crash/",
     "hosts": r"hosts/",
@@ -29,6 +27,14 @@ PARTS = {
     "newest-versions": r"versions/",
     "rest": r"",
 }
+SERIAL = ("drills-overload", "drills-delivery")
+"""These parts run one test at a time. They compare the rates of different moments, which another cluster on the same
+cores would decide."""
+
+
+def count_workers(part: str | None) -> int:
+    """Returns how many of the part's tests run at once."""
+    return 1 if part in SERIAL else 4
 
 
 def find_part(test_id: str) -> str:

@@ -78,7 +78,7 @@ async def test_every_page_shows_hostile_texts_as_texts(world: Desk) -> None:
                 if page.headers.get("Content-Disposition", "").startswith("attachment"):
                     continue
                 assert page.status in (200, 400, 404), f"{path}{query}: {page.status} {page.words[:300]}"
-                if "/reports/raw/" not in path and "json" not in page.headers["Content-Type"]:
+                if "/report-files/" not in path and "json" not in page.headers["Content-Type"]:
                     assert not let_through(page.text), f"{path}{query}"
 
 

@@ -54,9 +54,9 @@ async def test_a_text_is_shown_as_text(reader: Desk) -> None:
 
 async def test_a_page_is_shown_in_a_frame_that_is_locked_up(reader: Desk) -> None:
     page = await reader.get("/reports/audit.html")
-    raw = await reader.get("/reports/raw/audit.html")
+    raw = await reader.get("/report-files/audit.html")
 
-    assert '<iframe class="report" sandbox src="/ADMIN/reports/raw/audit.html"' in page.text
+    assert '<iframe class="report" sandbox src="/ADMIN/report-files/audit.html"' in page.text
     policy = raw.headers["Content-Security-Policy"]
     assert policy.endswith("; sandbox")
     assert "default-src 'none'" in policy
@@ -64,8 +64,15 @@ async def test_a_page_is_shown_in_a_frame_that_is_locked_up(reader: Desk) -> Non
     assert raw.headers["X-Content-Type-Options"] == "nosniff"
 
 
+async def test_a_report_opens_in_a_folder_that_is_named_raw(reader: Desk, tmp_path: Path) -> None:
+    write_report(found(), str(tmp_path / "reports" / "raw"), title="raw", command="c")
+
+    assert 'src="/ADMIN/report-files/raw/report.html"' in (await reader.get("/reports/raw/report.html")).text
+    assert (await reader.get("/report-files/raw/report.html")).status == 200
+
+
 async def test_a_report_is_taken_away(reader: Desk) -> None:
-    file = await reader.get("/reports/raw/audit.html?download=1")
+    file = await reader.get("/report-files/audit.html?download=1")
 
     assert file.headers["Content-Disposition"].startswith('attachment; filename="audit.html"')
     assert file.headers["Content-Type"] == "application/octet-stream"
@@ -92,7 +99,7 @@ async def test_a_report_is_taken_away(reader: Desk) -> None:
     ],
 )
 async def test_nothing_else_of_the_disk_is_given_out(reader: Desk, name: str) -> None:
-    for path in ("/reports/", "/reports/raw/"):
+    for path in ("/reports/", "/report-files/"):
         page = await reader.get(path + name)
         assert page.status == 404
         assert "secret" not in page.text.replace("secret.txt", "")
@@ -130,7 +137,7 @@ async def test_reports_are_no_business_of_another_account(reader: Desk) -> None:
     await reader.add_user("stranger", Role.ADMINISTRATOR, "111122223333")
     await reader.log_in("stranger")
 
-    for path in ("/reports", "/reports/audit.html", "/reports/raw/audit.html"):
+    for path in ("/reports", "/reports/audit.html", "/report-files/audit.html"):
         assert (await reader.get(path)).status == 403
     assert "Audit reports" not in (await reader.get("/")).words
 
@@ -140,7 +147,7 @@ async def test_report_of_an_audit_is_opened_from_its_folder(reader: Desk, tmp_pa
     write_report(found(), str(tmp_path / "reports" / "nightly"), title="nightly", command="c")
 
     listed = await reader.get("/reports")
-    shown = await reader.get("/reports/raw/nightly/report.html")
+    shown = await reader.get("/report-files/nightly/report.html")
 
     assert "nightly/report.html" in listed.words
     assert "nightly/report.json" in listed.words
@@ -242,7 +249,7 @@ async def test_a_file_that_is_too_large_is_not_read_for_the_list(empty: Desk, tm
 
 async def test_all_missing_messages_are_downloaded_however_many(empty: Desk, tmp_path: Path, monkeypatch) -> None:
     write_report(found(), str(tmp_path / "nightly"), title="t", command="c")
-    address = "/reports/raw/nightly/missing.csv?download=1"
+    address = "/report-files/nightly/missing.csv?download=1"
     assert address not in (await empty.get("/reports/nightly/report.html")).text
     content = "".join(f"id-{number},lost\n" for number in range(50_000))
     (tmp_path / "nightly" / "missing.csv").write_text(content)
@@ -251,4 +258,4 @@ async def test_all_missing_messages_are_downloaded_however_many(empty: Desk, tmp
     assert address in (await empty.get("/reports/nightly/report.html")).text
     assert (await empty.get(address)).text == content
     assert "id-7,lost" in (await empty.get("/reports/nightly/missing.csv")).words
-    assert (await empty.get("/reports/raw/..%2fsecret.txt?download=1")).status == 404
+    assert (await empty.get("/report-files/..%2fsecret.txt?download=1")).status == 404

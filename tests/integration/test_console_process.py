@@ -77,7 +77,7 @@ def locked(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Served]:
 PATHS = (
     "/ADMIN/../etc/passwd", "/ADMIN/static/../../../etc/passwd", "/ADMIN/static/..%2f..%2f..%2fetc%2fpasswd",
     "/ADMIN/static/%2e%2e/%2e%2e/pyproject.toml", "/ADMIN/static//etc/passwd", "/ADMIN/static/%252e%252e%252fapp.py",
-    "/ADMIN/static/..\\..\\app.py", "/ADMIN/static/console.css%00.png", "/ADMIN/reports/raw/..%2f..%2fmaster.key",
+    "/ADMIN/static/..\\..\\app.py", "/ADMIN/static/console.css%00.png", "/ADMIN/report-files/..%2f..%2fmaster.key",
     "/ADMIN//evil.example/", "//evil.example/ADMIN/", "/ADMIN/q/%2e%2e/%2e%2e/messages", "/ADMIN/%ff%fe",
     "/ADMIN/users/..%2f..", "/ADMIN;x=1/users", "/%41DMIN/users", "/admin/users", "/ADMIN/users?" + "a=b&" * 1_500,
     "/ADMIN/" + "x/" * 3_000,

@@ -123,6 +123,14 @@ def test_without_a_part_each_runs_in_turn_and_a_failure_is_reported_at_the_end(r
     assert re.search(rf"(?m)^\| spark +\| {verdict} .*\| 0123abcd +\| {seed} +\| 0 min", runner.printed)
 
 
+@pytest.mark.parametrize(("part", "workers"), [("drills-delivery", "1"), ("drills-overload", "1"), ("spark", "4")])
+def test_drills_that_compare_rates_run_one_at_a_time(runner, part, workers):
+    runner.run("--all", f"--part={part}")
+
+    (command,) = runner.started
+    assert command[command.index("-n") + 1] == workers
+
+
 @pytest.mark.parametrize("is_changed", [False, True])
 def test_an_interrupted_run_goes_on_and_keeps_its_failures_unless_the_code_has_changed(runner, is_changed):
     names = list(PARTS)

@@ -13,7 +13,7 @@ _NO_PAGES = (
     "/body",
     "/policy/try",
     "/login",
-    "/reports/raw/{name:.+}",
+    "/report-files/{name:.+}",
 )
 PATHS = [route.path for route in ROUTES if isinstance(route, Page) and not route.path.endswith(_NO_PAGES)]
 MORE = (
