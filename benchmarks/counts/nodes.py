@@ -64,7 +64,7 @@ async def write_queues(options: Options, count: int) -> list[Queue]:
 async def serving(numbers: range, options: Options, redis_urls: Sequence[str]) -> AsyncIterator[list[Engine]]:
     """Starts the nodes with these numbers, with default settings, and stops them together."""
     stop, tasks, engines = _Shutdown(), list[asyncio.Task[None]](), list[Engine]()
-    flags = {"port": "0", "redis": list(redis_urls), "cassandra": list(options.hosts)}
+    flags = {"host": "127.0.0.1", "port": "0", "redis": list(redis_urls), "cassandra": list(options.hosts)}
     flags |= {"cassandra_port": str(options.port), "cassandra_keyspace": options.keyspace}
     if options.user:
         flags |= {"cassandra_user": options.user, "cassandra_password": options.password}
@@ -90,5 +90,6 @@ async def serving(numbers: range, options: Options, redis_urls: Sequence[str]) -
 async def _serve(flags: Mapping[str, object], stop: Shutdown, started: asyncio.Future[Engine]) -> None:
     NODE.set(str(flags["node_name"]))
     loaded = load(flags, {})
-    with open_sockets(loaded.config.listening, is_checked=False)[0] as socket:
+    (socket,) = open_sockets(loaded.config.listening, is_checked=False)
+    with socket:
         await serve(loaded, [socket], None, SystemClock(), stop, lambda engine, _: started.set_result(engine))

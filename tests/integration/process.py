@@ -33,8 +33,10 @@ class Served:
 
     def get(self, path: str) -> tuple[int, str]:
         """Returns status and body of a GET."""
+        # urlopen's own context keeps the authorities that it trusted at its first call in this process.
+        context = ssl.create_default_context() if self.endpoint.startswith("https:") else None
         try:
-            with urlopen(self.endpoint + path, timeout=60) as answer:
+            with urlopen(self.endpoint + path, timeout=60, context=context) as answer:
                 return int(answer.status), answer.read().decode()
         except HTTPError as error:
             with error:

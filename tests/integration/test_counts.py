@@ -16,6 +16,9 @@ from benchmarks.counts.meter import BYTES, CASSANDRA, REDIS, REQUESTS, ROWS, STO
 from benchmarks.counts.nodes import serving, write_queues
 from cqs.cache.redis.server import RedisServer
 from cqs.cache.redis.subscriber import Subscriber
+from cqs.cluster import membership
+from cqs.coherence.queues import registry_sync
+from cqs.coherence.state import dirty_marks
 from cqs.node import heartbeat
 from cqs.server import main as server
 from cqs.service import delete, send
@@ -27,7 +30,7 @@ from tests.support.needs import needs
 from tests.support.redis_server import RedisProcess
 
 pytestmark = [needs("java", "mvn", "redis-server"), pytest.mark.slow, pytest.mark.extended]
-ROUNDS, BODY = 12, "x" * 1_024
+ROUNDS, BODY, LEASE_S = 12, "x" * 1_024, 120
 
 
 async def do_nothing(*_):
@@ -89,6 +92,10 @@ async def test_a_message_of_a_hot_queue_and_a_heartbeat_cost_no_more_in_a_larger
     monkeypatch.setattr(server._Server, "build_loops", lambda _: [])
     monkeypatch.setattr(RedisServer, "_monitor", do_nothing)
     monkeypatch.setattr(Subscriber, "_check", do_nothing)
+    # The nodes beat one after another. On a busy machine, a round would outlast their leases.
+    monkeypatch.setattr(membership, "NODE_TTL_MS", 1_000 * (LEASE_S + 1))
+    for module in (membership, registry_sync, dirty_marks):
+        monkeypatch.setattr(module, "LEASE_S", LEASE_S)
 
     small, large = await measure(4, cassandra_ring), await measure(12, cassandra_ring)
 

@@ -103,7 +103,8 @@ def test_one_small_redis_takes_over_the_fifo_backlog_of_another(start_node, stac
 
     caches[0].stop()
 
-    assert [count(b, name) for name in by_server.values()] == [34_000] * 2
+    assert all(count(b, name) for name in by_server.values())  # A count may be too low at first, but never 0.
+    wait_until(lambda: [count(b, name) for name in by_server.values()] == [34_000] * 2)
     build(b, "neighbour.fifo", 200)
     check_drains_in_order(nodes, "neighbour.fifo", 200)
     for name in by_server.values():

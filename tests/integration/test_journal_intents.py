@@ -1,6 +1,7 @@
 """A real server is killed during a write, and its intent is settled after a restart."""
 
 from concurrent.futures import ThreadPoolExecutor
+from urllib.error import HTTPError
 
 import psycopg
 import pytest
@@ -32,13 +33,15 @@ def test_a_server_of_a_pair_settles_the_delete_during_which_its_term_ended(start
     (message,) = first.call("ReceiveMessage", QueueUrl=url, VisibilityTimeout=600)["Messages"]
     with ThreadPoolExecutor() as pool, psycopg.connect(settings["CQS_POSTGRES"]) as database:
         database.execute("SELECT FROM cqs.messages FOR UPDATE")
-        pool.submit(first.call, "DeleteMessage", QueueUrl=url, ReceiptHandle=message["ReceiptHandle"])
+        delete = pool.submit(first.call, "DeleteMessage", QueueUrl=url, ReceiptHandle=message["ReceiptHandle"])
         wait_until(lambda: database.execute("SELECT pid FROM pg_locks WHERE NOT granted").fetchall())
         if comeback != "without a kill":
             first.process.kill()
         database.execute("SELECT pg_terminate_backend(pid, 5000) FROM pg_locks WHERE NOT granted")
         if is_deleted := comeback in ("as the standby", "without a kill"):
             database.execute("DELETE FROM cqs.messages")
+    if isinstance(refusal := delete.exception(), HTTPError):
+        refusal.close()
     if comeback != "without a kill":
         if second:
             until_active(second)

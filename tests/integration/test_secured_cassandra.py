@@ -57,16 +57,17 @@ def superuser(folder: Path) -> Iterator[Options]:
         configuration.write(SECURED.format(folder=folder))
     with ring:
         options = replace(options_of(ring, "system"), user="cassandra", password="cassandra")
-        asyncio.run(create_role(options))
+        asyncio.run(change_role(options, "CREATE ROLE IF NOT EXISTS cqs WITH LOGIN = true AND PASSWORD = 'sesame'"))
         yield options
 
 
-async def create_role(superuser: Options) -> None:
-    """The node creates its superuser a moment after it begins to answer."""
+async def change_role(superuser: Options, statement: str) -> None:
+    """Repeats the statement until the node accepts it. The node creates its superuser a moment after it begins to
+    answer, and changes a role's password only once in five seconds."""
     async with asyncio.timeout(SECONDS_MAX):
         while True:
             with contextlib.suppress(StoreUnavailable):
-                await ask(superuser, "CREATE ROLE IF NOT EXISTS cqs WITH LOGIN = true AND PASSWORD = 'sesame'")
+                await ask(superuser, statement)
                 return
             await asyncio.sleep(0.5)
 
@@ -151,11 +152,11 @@ async def test_a_server_serves_over_tls_and_names_a_password_that_is_refused_lat
         clients = await ask(superuser, "SELECT username, ssl_enabled FROM system_views.clients")
         assert {is_encrypted for user, is_encrypted in clients if user == "cqs"} == {True}
 
-        await ask(superuser, "ALTER ROLE cqs WITH PASSWORD = 'other'")
+        await change_role(superuser, "ALTER ROLE cqs WITH PASSWORD = 'other'")
         link.lead_to(far)
         await ready(node, "unavailable", "user or password is wrong")  # Its lease may lapse before it is refused.
 
-        await ask(superuser, "ALTER ROLE cqs WITH PASSWORD = 'sesame'")
+        await change_role(superuser, "ALTER ROLE cqs WITH PASSWORD = 'sesame'")
         await ready(node, "ok")
         received = await client.call("ReceiveMessage", QueueUrl=url, WaitTimeSeconds=20)
         assert received["Messages"][0]["Body"] == body

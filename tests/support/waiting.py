@@ -15,6 +15,7 @@ import time
 from collections.abc import Callable
 from functools import partial
 from typing import Any
+from urllib.error import HTTPError
 
 WAIT_S_MAX = 60.0
 TURNS_MAX = 10_000
@@ -34,7 +35,8 @@ def wait_until(
             if result := condition():
                 return result
         except ignoring as error:
-            result = error
+            if isinstance(result := error, HTTPError):
+                result.close()  # It holds the response.
         if time.monotonic() >= give_up_s:
             raise _build_failure(condition, result, f"{within_s} s", explain())
         time.sleep(pause_s)
