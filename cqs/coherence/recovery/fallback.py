@@ -120,7 +120,7 @@ class Fallback(Mechanism):
             for _ in range(CHOICES_MAX):
                 others = sum(node.is_open for node in self.cluster.membership.others)
                 k = None if hint is None else self.hints.choose_k(shard, hint, others, self.clock.now_ms())
-                page = await self._fill_page(queue, count_max + (k or 1) - 1, may_give_up)
+                page = await self._fill_page(queue, count_max, k, may_give_up)
                 if page is None:
                     return None
                 if k is not None:
@@ -139,12 +139,12 @@ class Fallback(Mechanism):
                     self.pages.rewind(page)
         return []
 
-    async def _fill_page(self, queue: Queue, wanted: int, may_give_up: bool) -> Page | None:
+    async def _fill_page(self, queue: Queue, count_max: int, k: int | None, may_give_up: bool) -> Page | None:
         """Returns the shard's page, or with `may_give_up` None if the cache is ready before that is read."""
         filled: list[Page] = []
 
         async def fill() -> None:
-            filled.append(await self.pages.fill(queue, wanted))
+            filled.append(await self.pages.fill(queue, count_max + (k or 1) - 1, wants_oldest=k is not None))
 
         if not may_give_up:
             await fill()

@@ -146,9 +146,11 @@ class Pages(Mechanism):
         self._by_shard: TTLCache[int, Page] = TTLCache(KEPT_MAX, KEPT_S, self.clock.monotonic_s, _weigh)
         self._unreadable: LRUCache[int, None] = LRUCache(_UNREADABLE_MAX)
 
-    async def fill(self, queue: Queue, wanted: int) -> Page:
+    async def fill(self, queue: Queue, wanted: int, *, wants_oldest: bool = False) -> Page:
         """Returns the shard's page, at once if it has messages, and starts the reads that are due for `wanted` more.
-        The page is empty only after a read that began during this call. Raises StoreUnavailable."""
+        The page is empty only after a read that began during this call. With `wants_oldest`, an empty page also waits
+        for the cursor behind, whose messages are older than those that the cursor ahead may find first. Raises
+        StoreUnavailable."""
         page = self._by_shard.setdefault(queue.storage_id, Page())
         now_s = self.clock.monotonic_s()
         if now_s >= max(page.restart_s, page.restarted_s + FRESH_S * bool(page.free)) and not page.behind.is_reading:
@@ -162,6 +164,8 @@ class Pages(Mechanism):
         page.waiting += 1
         try:
             await self._wait_for_reads(queue, page, wanted)
+            if wants_oldest and page.behind.read is not None:
+                await asyncio.wait([page.behind.read], timeout=BEHIND_WAIT_S)
         except asyncio.CancelledError:
             page.ahead.cancel()
             page.behind.cancel()

@@ -5,6 +5,7 @@ from itertools import chain
 from unittest import mock
 
 import pytest
+from msgspec.structs import replace
 
 from cqs.coherence.recovery import pages
 from cqs.model import ids
@@ -85,6 +86,29 @@ async def test_the_rest_of_a_stale_page_is_not_skipped():
     await bench.store.delete(queue, [second.address])
 
     assert [one.message.body for one in await bench.receive(queue, 1)] == ["2"]
+
+
+async def test_with_a_hint_a_stale_page_waits_for_its_oldest_messages_though_the_newest_are_read_sooner():
+    bench = await make_bench()
+    queue = await bench.activate(replace(await bench.create("orders"), tags={"cqs:consistency-hint": "1"}))
+    await store_in_rows(bench, queue, [0] * 3)
+    bench.clock.advance_ms(2 * pages.OVERLAP_MS)
+    await store_in_rows(bench, queue, [0])
+    bench.cache.cut()
+    _, second, third, _ = await bench.stored(queue)
+    await bench.receive(queue, 1)
+    await bench.store.delete(queue, [second.address])
+    scan = bench.store.scan
+
+    async def scan_old_ones_slowly(queue, start, end):
+        if start <= third.address:
+            await yield_a_while()
+        async for page in scan(queue, start, end):
+            yield page
+
+    bench.store.scan = scan_old_ones_slowly
+
+    assert [one.message.address for one in await bench.receive(queue, 1)] == [third.address]
 
 
 async def test_every_row_is_served_when_only_one_node_has_consumers_and_its_own_come_first():
