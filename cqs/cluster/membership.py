@@ -102,7 +102,7 @@ class Membership:
     async def _exchange(self) -> None:
         if self.exclusion.fence():  # The nodes of a new keyspace would take this one for their peer.
             raise StoreUnavailable("This node sends no heartbeats to it.")
-        store_ms = self._estimate_store_ms() or await self._check_clock()
+        store_ms = self.estimate_store_ms() or await self._check_clock()
         if not self.exclusion.is_leased and self._give_way(await self._coordination.nodes()):
             return
         if self._has_left:
@@ -178,7 +178,7 @@ class Membership:
         self._alive = {one.incarnation for one in alive}
         self.has_newer_duplicate = any(one.started_ms > self.me.started_ms for one in alive)
 
-    def _estimate_store_ms(self) -> int | None:
+    def estimate_store_ms(self) -> int | None:
         """Returns the store's time, carried on by the monotonic clock, so a step of this node's own clock shows at
         once. Returns None if it must be read."""
         if self._store_time is None or self._missed or self.ahead_ms:

@@ -97,7 +97,8 @@ class Expiry(Mechanism):
 
     async def read_earlier_clock_ms(self) -> int:
         """Returns the earlier of this node's clock and the store's. Raises StoreUnavailable."""
-        return min(self.clock.now_ms(), await self.cluster.coordination.now_ms())
+        store_ms = self.cluster.membership.estimate_store_ms() or await self.cluster.coordination.now_ms()
+        return min(self.clock.now_ms(), store_ms)
 
     def schedule(self, queue: Queue, addresses: Sequence[int]) -> None:
         """Starts removing messages that the cache dropped, or a fill or sweep found expired."""

@@ -1,8 +1,9 @@
 """Reads messages with their bodies from Cassandra by address, in queries of bounded size.
 
 A message's size is not known before it is read, so it is estimated from the last answers for its queue. The estimate
-begins at the largest size, rises at once and falls slowly. A query is sized when its turn comes, so if a queue's
-messages suddenly grow, only the queries already in flight are too large: half a window of messages, and one query.
+begins at the size of the first messages that this node stores in the queue, or else at the largest size. It rises at
+once and falls slowly. A query is sized when its turn comes, so if a queue's messages suddenly grow, only the queries
+already in flight are too large: half a window of messages, and one query.
 
 If a queue's last answer had large messages, its reads take turns with large writes, in the scheduler's line for both.
 
@@ -51,6 +52,13 @@ class BodyReader:
         self._estimates: OrderedDict[int, int] = OrderedDict()
         self._means: dict[int, int] = {}
         """The mean size of the messages in each queue's last answer."""
+
+    def expect(self, storage_id: int, size: int) -> None:
+        """Gives the queue its first estimate, if it has none, from a message of `size` bytes that is being stored.
+        Bodies are seldom read until the cache is lost, and then many queues would each begin with the heaviest
+        queries."""
+        if storage_id not in self._estimates:
+            self._record(storage_id, size, size)
 
     async def read(self, storage_id: int, addresses: Sequence[int], profile: str) -> dict[int, Row]:
         """Returns the columns of the messages that exist, by address. Raises StoreUnavailable, at once if the queue's
@@ -129,9 +137,12 @@ class BodyReader:
     def _finish(self, storage_id: int, turns: ExitStack, query: asyncio.Task[list[Row]]) -> None:
         if not query.cancelled() and query.exception() is None and (rows := query.result()):
             decayed = int(self._get_estimate(storage_id) * DECAY ** len(rows))
-            mean = self._means[storage_id] = sum(map(count_bytes, rows)) // len(rows)
-            self._estimates[storage_id] = max(ESTIMATE_MIN, decayed, mean)
-            self._estimates.move_to_end(storage_id)
-            if len(self._estimates) > QUEUES_MAX:
-                del self._means[self._estimates.popitem(last=False)[0]]
+            mean = sum(map(count_bytes, rows)) // len(rows)
+            self._record(storage_id, max(decayed, mean), mean)
         turns.close()
+
+    def _record(self, storage_id: int, estimate: int, mean: int) -> None:
+        self._estimates[storage_id], self._means[storage_id] = max(ESTIMATE_MIN, estimate), mean
+        self._estimates.move_to_end(storage_id)
+        if len(self._estimates) > QUEUES_MAX:
+            del self._means[self._estimates.popitem(last=False)[0]]

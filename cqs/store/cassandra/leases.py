@@ -23,6 +23,7 @@ A node that is killed loses its lease cache, the leases that wait in its memory.
 counted if Redis is lost as well, and is refilled more than a few minutes after those leases expired.
 """
 
+import asyncio
 from bisect import bisect_left
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from functools import partial
@@ -193,8 +194,14 @@ class Leases:
 
     async def find(self, queue: Queue, addresses: Sequence[int]) -> list[Lease | None]:
         """Returns the newest lease of each message, in order, or None for one that has none. It may be of a deleted
-        message."""
-        return await self._find(queue, addresses, await self._minutes(queue), has_ended=True)
+        message. It reads the minutes that it knows together with the list of minutes, which seldom has a new one."""
+        oldest = self._time.now_ms() // MINUTE_MS - LOOK_BACK_MINUTES
+        known = [minute for minute in self._last_minutes.get(queue.storage_id, ()) if minute >= oldest]
+        in_known = self._find(queue, addresses, known, has_ended=True)
+        minutes, newest = await asyncio.gather(self._minutes(queue), in_known)
+        if added := sorted(set(minutes).difference(known)):
+            keep_newest(newest, (await self._find(queue, addresses, added, has_ended=False)).values())
+        return _list_leases(newest, addresses)
 
     async def recheck(self, queue: Queue, leases: Sequence[Lease]) -> list[Lease | None]:
         """Returns the newest lease of each of these messages, which were leased a moment after `find`. It reads only
@@ -202,11 +209,10 @@ class Leases:
         now = self._time.now_ms() // MINUTE_MS
         minutes = {minute for minute in self._last_minutes.get(queue.storage_id, ()) if minute >= now}
         minutes |= {(one.hidden_until_ms + ms) // MINUTE_MS for one in leases for ms in (-RIVAL_MS, 0, RIVAL_MS)}
-        return await self._find(queue, [one.address for one in leases], sorted(minutes), has_ended=False)
+        addresses = [one.address for one in leases]
+        return _list_leases(await self._find(queue, addresses, sorted(minutes), has_ended=False), addresses)
 
-    async def _find(
-        self, queue: Queue, addresses: Sequence[int], minutes: Sequence[int], *, has_ended: bool
-    ) -> list[Lease | None]:
+    async def _find(self, queue: Queue, addresses: Sequence[int], minutes: Sequence[int], *, has_ended: bool) -> Newest:
         newest: Newest = {}
         storage_id = queue.storage_id
         leases = [
@@ -233,7 +239,7 @@ class Leases:
             keep_newest(newest, map(_from_lease, whole(found)))
         for (partition, _), found in zip(asked, answers[len(leases) :], strict=True):
             keep_newest(newest, [_from_receive(partition, columns) for columns in whole(found)])
-        return [newest[address].lease if address in newest else None for address in addresses]
+        return newest
 
     async def _minutes(self, queue: Queue) -> list[int]:
         await self._time.look()
@@ -241,6 +247,10 @@ class Leases:
         found = await self._session.read(cql.LEASE_MINUTES, (queue.storage_id, oldest))
         minutes = self._last_minutes[queue.storage_id] = [columns[0] for columns in found]
         return minutes
+
+
+def _list_leases(newest: Newest, addresses: Sequence[int]) -> list[Lease | None]:
+    return [newest[address].lease if address in newest else None for address in addresses]
 
 
 def _from_lease(columns: Row) -> Seen:

@@ -71,6 +71,7 @@ class Messages:
             insert, size = _insert(storage_id, partition, message, now_ms)
             lane.append(insert)
             weight.append(size)
+            self._bodies.expect(storage_id, size)
             if confirmed_s:
                 place = (storage_id, partition, *split_address(message.address))
                 lane.append(Write(cql.INSERT_CONFIRMATION, (*place, write_timestamp(message.address), confirmed_s)))

@@ -2,6 +2,8 @@
 
 import asyncio
 
+import pytest
+
 from cqs.store.cassandra.body_reader import QUERY_BODIES_MAX, QUERY_BYTES_MAX, BodyReader
 from cqs.store.cassandra.driver.congestion import WINDOW_MAX, WINDOW_MIN
 from cqs.store.cassandra.driver.connect import PLAIN, REPLICAS
@@ -39,6 +41,16 @@ async def test_a_flood_of_large_reads_is_bounded_and_holds_up_no_other_queue():
 
     assert [len(found) for found in await asyncio.gather(*flood)] == [10] * 45
     assert node.peak <= (QUERIES + measure_share(Line.LARGE, WINDOW_MAX, QUERY_WEIGHT)) * MB
+
+
+@pytest.mark.parametrize(("stored_size", "requests"), [(100, 1), (MB, 3)])
+async def test_the_first_read_of_a_queue_is_sized_by_what_this_node_has_stored(stored_size, requests):
+    node, make = SlowNode(WINDOW_MAX), Maker(ManualClock())
+    reader = BodyReader(node, lambda: node.now_s)
+    reader.expect(2, stored_size)
+
+    assert len(await reader.read(2, [make.address() for _ in range(3)], PLAIN)) == 3
+    assert node.requests == requests
 
 
 async def test_large_reads_and_writes_share_a_line_and_small_ones_pass_it():
