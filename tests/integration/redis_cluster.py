@@ -17,7 +17,7 @@ from deploy.cluster.redis_process import RedisProcess
 from tests.support import launcher
 from tests.support.cassandra_server import free_ports, to_flags
 
-PASSWORD = "hunter2"
+PASSWORD, CONSOLE_PASSWORD = "hunter2", "the password of every user"
 USERS = {
     "root": ("000000000000", "administrator"),
     "alice": ("000000000000", "operator"),
@@ -81,6 +81,7 @@ def running_cluster(keyspace: Options, folder: Path) -> Iterator[Cluster]:
         "".join(
             f'[[user]]\nname = "{name}"\naccount = "{account}"\nrole = "{role}"\nfull_access = true\n'
             f'keys = [{{ id = "AKIA{name.upper()}", secret = "{f"secret-of-{name}" * 2}" }}]\n'
+            f'password = "{CONSOLE_PASSWORD}"\n'
             for name, (account, role) in USERS.items()
         )
     )

@@ -7,6 +7,7 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from tests.console.browser.eye import Eye
+from tests.console.browser.login import log_in
 from tests.console.browser.world import ACCOUNT, client
 from tests.sdk.server_process import ServerProcess
 from tests.support.needs import needs
@@ -24,12 +25,6 @@ def fresh(tmp_path: Path) -> Iterator[ServerProcess]:
     yield running
     assert running.stop() == 0
     assert "console_failed" not in running.log
-
-
-def log_in(page: Page, user: str, password: str) -> None:
-    page.get_by_label("User").fill(user)
-    page.get_by_label("Password").fill(password)
-    page.get_by_role("button", name="Log in").click()
 
 
 def begin_as_root(eye: Eye) -> Page:

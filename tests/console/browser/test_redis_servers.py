@@ -12,8 +12,9 @@ from playwright.sync_api import expect
 from cqs.store.cassandra import schema
 from tests.console.browser.eye import DESK, PHONE, Eye
 from tests.console.browser.flash import flash
+from tests.console.browser.login import log_in
 from tests.console.browser.world import make_queue, send
-from tests.integration.redis_cluster import Cluster, name_of, running_cluster
+from tests.integration.redis_cluster import CONSOLE_PASSWORD, Cluster, name_of, running_cluster
 from tests.support.cassandra_server import Ring, options_of
 from tests.support.needs import needs
 
@@ -29,13 +30,24 @@ def cluster(cassandra_ring: Ring, tmp_path: Path) -> Iterator[Cluster]:
         yield cluster
 
 
-def test_a_growing_queue_is_found_by_a_node_without_its_traffic(cluster: Cluster, look: Callable[..., Eye]) -> None:
+@pytest.fixture
+def look_as_root(look: Callable[..., Eye]) -> Callable[..., Eye]:
+    def open_eye(*arguments: object, base: str) -> Eye:
+        eye = look(*arguments, base=base)
+        log_in(eye.open("/login"), "root", CONSOLE_PASSWORD)
+        eye.page.wait_for_url(lambda url: "/login" not in url)
+        return eye
+
+    return open_eye
+
+
+def test_a_growing_queue_is_found_by_a_node_without_its_traffic(cluster: Cluster, look_as_root) -> None:
     busy, idle = (node.endpoint for node in cluster.nodes)
     sqs = boto3.Session("AKIAROOT", "secret-of-root" * 2, region_name="us-east-1").client("sqs", endpoint_url=busy)
     *others, growing = [make_queue(sqs, f"team-{number}") for number in range(30)]
     for url in others[:9]:
         send(sqs, url, ["waiting"] * 300)
-    page = look(base=idle).open("/")
+    page = look_as_root(base=idle).open("/")
 
     for _ in range(150):
         send(sqs, growing, ["order"] * 3)
@@ -45,14 +57,14 @@ def test_a_growing_queue_is_found_by_a_node_without_its_traffic(cluster: Cluster
         if page.get_by_text("team-29 is growing by").count():
             break
 
-    for name, eye in (("idle", look(DESK, base=idle)), ("busy", look(PHONE, base=busy))):
+    for name, eye in (("idle", look_as_root(DESK, base=idle)), ("busy", look_as_root(PHONE, base=busy))):
         expect(eye.open("/").locator("tbody tr").first).to_contain_text("team-29 growing by")
         expect(eye.page.get_by_text("is growing by")).to_have_count(1)
         eye.picture(f"growing-{name}")
 
 
-def test_a_server_is_added_and_a_dead_one_removed(cluster: Cluster, look: Callable[..., Eye]) -> None:
-    eye, first = look(base=cluster.nodes[0].endpoint), name_of(cluster.first)
+def test_a_server_is_added_and_a_dead_one_removed(cluster: Cluster, look_as_root) -> None:
+    eye, first = look_as_root(base=cluster.nodes[0].endpoint), name_of(cluster.first)
     eye.expect("422")
     page = eye.open("/nodes")
     page.get_by_role("link", name="Add a server").click()

@@ -3,6 +3,7 @@
 import pytest
 from playwright.sync_api import expect
 
+from tests.console.browser.login import log_in
 from tests.console.browser.world import ACCOUNT, client
 from tests.sdk.server_process import ServerProcess
 from tests.support.needs import needs
@@ -29,12 +30,6 @@ def add_user(eye, name, role, password=""):
     page.get_by_label("Console password").fill(password)
     page.get_by_role("button", name="Add user").click()
     return page
-
-
-def log_in(page, user, password):
-    page.get_by_label("User").fill(user)
-    page.get_by_label("Password").fill(password)
-    page.get_by_role("button", name="Log in").click()
 
 
 def test_an_administrator_is_told_what_a_change_really_does(fresh, look):
