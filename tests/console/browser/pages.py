@@ -7,6 +7,7 @@ from tests.console.browser.world import ACCOUNT
 _NO_PAGES = (
     "/find",
     "/chart",
+    "/notices",
     ".csv",
     ".toml",
     ".jsonl",
