@@ -123,9 +123,9 @@ async def test_a_cache_that_lost_all_queues_is_filled_a_few_at_a_time() -> None:
     pages = bench.engine.coherence.fallback.pages
     fill_page = pages.fill
 
-    async def fill_page_unwatched(*arguments):
+    async def fill_page_unwatched(*arguments, **options):
         with mock.patch.object(bench.store, "scan", scan):
-            return await fill_page(*arguments)
+            return await fill_page(*arguments, **options)
 
     bench.store.scan, pages.fill = watched, fill_page_unwatched  # type: ignore[method-assign, assignment]
     for queue in queues:
