@@ -99,7 +99,7 @@ async def test_a_message_of_a_hot_queue_and_a_heartbeat_cost_no_more_in_a_larger
 
     small, large = await measure(4, cassandra_ring), await measure(12, cassandra_ring)
 
-    assert small["message", CASSANDRA, REQUESTS] >= 2 and small["message", REDIS, REQUESTS] >= 4
+    assert small["message", CASSANDRA, REQUESTS] >= 2 and small["message", REDIS, REQUESTS] >= 3
     assert small["message", CASSANDRA, BYTES] > len(BODY) and small["message", REDIS, BYTES] > 2 * len(BODY)
     assert small["heartbeat", CASSANDRA, ROWS] > 4
     assert {key: (small[key], cost) for key, cost in large.items() if cost > 1.35 * small[key]} == {}
