@@ -102,6 +102,11 @@ class Cursor:
         if not self.is_reading:
             self.read = run_eagerly(run(), asyncio.get_running_loop())
 
+    async def wait(self, timeout_s: float) -> None:
+        """Returns when the read under way has ended, or after `timeout_s`."""
+        if self.read is not None and self.is_reading:
+            await asyncio.wait([self.read], timeout=timeout_s)
+
     def cancel(self) -> None:
         if self.read is not None:
             self.read.cancel()
@@ -164,8 +169,8 @@ class Pages(Mechanism):
         page.waiting += 1
         try:
             await self._wait_for_reads(queue, page, wanted)
-            if wants_oldest and page.behind.read is not None:
-                await asyncio.wait([page.behind.read], timeout=BEHIND_WAIT_S)
+            if wants_oldest:
+                await self._wait_for_dropped(queue, page, wanted)
         except asyncio.CancelledError:
             page.ahead.cancel()
             page.behind.cancel()
@@ -263,6 +268,20 @@ class Pages(Mechanism):
             if page.ahead.is_reading:
                 await _wait_for_any(page)
         await _wait_for_any(page, BEHIND_WAIT_S)
+
+    async def _wait_for_dropped(self, queue: Queue, page: Page, wanted: int) -> None:
+        """Has the page's dropped messages read again, and waits for them.
+
+        A read that is under way may not reach them:
+
+            behind   a restart, up to m3 ──────────────────────────────────► finds nothing
+            ahead    m3 … m9 ──► the page is stale, and dropped ──► m8, m9    m4 … m7 would come after m8
+        """
+        await page.behind.wait(BEHIND_WAIT_S)
+        if page.dropped < page.ahead.next and not page.behind.is_reading:
+            page.behind.next = min(page.behind.next, page.dropped)
+            page.behind.start(partial(self._read_behind, queue, page, wanted))
+            await page.behind.wait(BEHIND_WAIT_S)
 
     def _start_behind(self, queue: Queue, page: Page, wanted: int) -> None:
         """Starts a read behind, for a restart or for a short page. In a backlog, dropped messages wait for the next

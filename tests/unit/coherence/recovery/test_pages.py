@@ -1,7 +1,8 @@
 """Receives without a cache share a page of each shard, which other nodes may have made stale."""
 
 import asyncio
-from itertools import chain
+import random
+from itertools import chain, cycle
 from unittest import mock
 
 import pytest
@@ -88,27 +89,29 @@ async def test_the_rest_of_a_stale_page_is_not_skipped():
     assert [one.message.body for one in await bench.receive(queue, 1)] == ["2"]
 
 
-async def test_with_a_hint_a_stale_page_waits_for_its_oldest_messages_though_the_newest_are_read_sooner():
-    bench = await make_bench()
-    queue = await bench.activate(replace(await bench.create("orders"), tags={"cqs:consistency-hint": "1"}))
-    await store_in_rows(bench, queue, [0] * 3)
-    bench.clock.advance_ms(2 * pages.OVERLAP_MS)
-    await store_in_rows(bench, queue, [0])
-    bench.cache.cut()
-    _, second, third, _ = await bench.stored(queue)
-    await bench.receive(queue, 1)
-    await bench.store.delete(queue, [second.address])
-    scan = bench.store.scan
+@pytest.mark.parametrize("seed", range(10))
+async def test_with_a_hint_of_one_two_nodes_keep_the_order_whichever_read_ends_first(seed):
+    (town, a, b, queue), rng = await two_nodes(), random.Random(seed)
+    queue = await a.activate(replace(queue, tags={"cqs:consistency-hint": "1"}))
+    for _ in range(12):
+        await store_in_rows(a, queue, [0])
+        town.clock.advance_ms(rng.randrange(300))
+        await town.beat()
+    await town.lose_cache(queue)
+    stored, scan = await a.stored(queue), town.store.scan
 
-    async def scan_old_ones_slowly(queue, start, end):
-        if start <= third.address:
-            await yield_a_while()
-        async for page in scan(queue, start, end):
+    async def scan_slowly(*arguments):
+        for _ in range(rng.choice((0, 5, 50, 200))):
+            await asyncio.sleep(0)
+        async for page in scan(*arguments):
             yield page
 
-    bench.store.scan = scan_old_ones_slowly
-
-    assert [one.message.address for one in await bench.receive(queue, 1)] == [third.address]
+    town.store.scan = scan_slowly
+    for node, oldest in zip(cycle((a, b)), stored):
+        town.clock.advance_ms(rng.randrange(1, 600))
+        await town.beat()
+        assert [one.message.address for one in await node.receive(queue, 1)] == [oldest.address]
+        await town.store.delete(queue, [oldest.address])
 
 
 async def test_every_row_is_served_when_only_one_node_has_consumers_and_its_own_come_first():
