@@ -43,7 +43,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from cassandra import ConsistencyLevel, InvalidRequest, ReadTimeout, Unauthorized
+from cassandra import ConsistencyLevel, InvalidRequest, ReadTimeout, Unauthorized, WriteTimeout
 from cassandra.auth import PlainTextAuthProvider
 from cassandra.cluster import EXEC_PROFILE_DEFAULT, Cluster, ExecutionProfile, Session
 from cassandra.cluster import Session as DriverSession
@@ -304,14 +304,15 @@ class ClusterConnection:
 
     async def ask(self, cql: str, values: Sequence[object] = ()) -> list[tuple[Any, ...]]:
         """Runs CQL that is not prepared: for schema and start-up only. The next host is asked if one refuses it, or
-        if its read times out: replicas drop the requests of a host whose clock is behind, as overdue."""
+        if its read times out: replicas drop the requests of a host whose clock is behind, as overdue. A write that
+        times out, as the first on a cold node may, is repeated once, so it must be idempotent."""
         session = self._opened()
         query = SimpleStatement(cql, serial_consistency_level=ConsistencyLevel.LOCAL_SERIAL)
         execute = partial(session.execute, query, tuple(values) or None, 60.0)
+        of_one_host = (InvalidRequest, Unauthorized, ReadTimeout) if len(self._list_pools()) > 1 else ()
         try:
-            if len(self._list_pools()) > 1:
-                with suppress(InvalidRequest, Unauthorized, ReadTimeout):
-                    return list(await asyncio.to_thread(execute))
+            with suppress(WriteTimeout, *of_one_host):
+                return list(await asyncio.to_thread(execute))
             return list(await asyncio.to_thread(execute))
         except Exception as error:
             raise translate_error(error, Kind.READ, self._place) from error
