@@ -2,8 +2,9 @@
 
 A message's size is not known before it is read, so it is estimated from the last answers for its queue. The estimate
 begins at the size of the first messages that this node stores in the queue, or else at the largest size. It rises at
-once and falls slowly. A query is sized when its turn comes, so if a queue's messages suddenly grow, only the queries
-already in flight are too large: half a window of messages, and one query.
+once when this node stores or reads larger messages, and falls slowly with smaller answers. A query is sized when its
+turn comes, so if other nodes suddenly store larger messages, only the queries already in flight are too large: half a
+window of messages, and one query.
 
 If a queue's last answer had large messages, its reads take turns with large writes, in the scheduler's line for both.
 
@@ -54,10 +55,10 @@ class BodyReader:
         """The mean size of the messages in each queue's last answer."""
 
     def expect(self, storage_id: int, size: int) -> None:
-        """Gives the queue its first estimate, if it has none, from a message of `size` bytes that is being stored.
-        Bodies are seldom read until the cache is lost, and then many queues would each begin with the heaviest
-        queries."""
-        if storage_id not in self._estimates:
+        """Records that messages with a mean of `size` bytes are being stored. That begins or raises the estimate, and
+        never lowers it. Bodies are seldom read until the cache is lost, and then many queues would each begin with the
+        heaviest queries."""
+        if size > self._estimates.get(storage_id, -1):
             self._record(storage_id, size, size)
 
     async def read(self, storage_id: int, addresses: Sequence[int], profile: str) -> dict[int, Row]:

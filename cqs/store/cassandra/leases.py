@@ -195,7 +195,7 @@ class Leases:
     async def find(self, queue: Queue, addresses: Sequence[int]) -> list[Lease | None]:
         """Returns the newest lease of each message, in order, or None for one that has none. It may be of a deleted
         message. It reads the minutes that it knows together with the list of minutes, which seldom has a new one."""
-        oldest = self._time.now_ms() // MINUTE_MS - LOOK_BACK_MINUTES
+        oldest = self._compute_oldest_minute()
         known = [minute for minute in self._last_minutes.get(queue.storage_id, ()) if minute >= oldest]
         in_known = self._find(queue, addresses, known, has_ended=True)
         minutes, newest = await asyncio.gather(self._minutes(queue), in_known)
@@ -243,10 +243,12 @@ class Leases:
 
     async def _minutes(self, queue: Queue) -> list[int]:
         await self._time.look()
-        oldest = self._time.now_ms() // MINUTE_MS - LOOK_BACK_MINUTES
-        found = await self._session.read(cql.LEASE_MINUTES, (queue.storage_id, oldest))
+        found = await self._session.read(cql.LEASE_MINUTES, (queue.storage_id, self._compute_oldest_minute()))
         minutes = self._last_minutes[queue.storage_id] = [columns[0] for columns in found]
         return minutes
+
+    def _compute_oldest_minute(self) -> int:
+        return self._time.now_ms() // MINUTE_MS - LOOK_BACK_MINUTES
 
 
 def _list_leases(newest: Newest, addresses: Sequence[int]) -> list[Lease | None]:

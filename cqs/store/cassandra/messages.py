@@ -71,11 +71,12 @@ class Messages:
             insert, size = _insert(storage_id, partition, message, now_ms)
             lane.append(insert)
             weight.append(size)
-            self._bodies.expect(storage_id, size)
             if confirmed_s:
                 place = (storage_id, partition, *split_address(message.address))
                 lane.append(Write(cql.INSERT_CONFIRMATION, (*place, write_timestamp(message.address), confirmed_s)))
                 weight.append(0)
+        if messages:
+            self._bodies.expect(storage_id, sum(map(sum, weights.values())) // len(messages))
         await self._write(Line.CLAIMED if confirmed_s else Line.SENDS, storage_id, writes, weights)
         if self._clock.now_ms() - began_ms > LATE_MS_MAX - LATE_MS:
             with after_a_write("The messages were stored late, and that could not be noted."):

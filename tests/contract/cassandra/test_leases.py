@@ -3,6 +3,7 @@
 from unittest.mock import patch
 
 import pytest
+from msgspec.structs import replace
 
 from cqs.model.queue import Queue
 from cqs.store.cassandra import CassandraStore
@@ -42,6 +43,20 @@ class TestLivingLeases(OnCassandra):
 
         assert await scanned(other, queue) == [stored_of(message, lease)]
         assert await other.leases(queue, [message.address, make.address()]) == [lease, None]
+
+    async def test_another_node_sees_a_newer_lease_in_a_minute_that_it_has_not_listed_yet(
+        self, store, queue, make, clock, home
+    ):
+        message, other = make.message(), await home.open()
+        await store.append(queue, [message])
+        first = lease_of(message, until_ms=clock.now_ms() + VISIBILITY_MS)
+        await store.lease(queue, [first])
+        assert await other.leases(queue, [message.address]) == [first]
+        second = replace(first, hidden_until_ms=first.hidden_until_ms + 10 * MINUTE_MS)
+
+        await store.lease(queue, [second])
+
+        assert await other.leases(queue, [message.address]) == [second]
 
     async def test_a_lease_of_twelve_hours_stays_in_cassandra_until_its_end(self, store, queue, make, clock, home):
         message, hidden_s = make.message(), 12 * 3_600

@@ -43,11 +43,12 @@ async def test_a_flood_of_large_reads_is_bounded_and_holds_up_no_other_queue():
     assert node.peak <= (QUERIES + measure_share(Line.LARGE, WINDOW_MAX, QUERY_WEIGHT)) * MB
 
 
-@pytest.mark.parametrize(("stored_size", "requests"), [(100, 1), (MB, 3)])
-async def test_the_first_read_of_a_queue_is_sized_by_what_this_node_has_stored(stored_size, requests):
+@pytest.mark.parametrize(("stored_sizes", "requests"), [([100], 1), ([MB], 3), ([100, MB], 3), ([MB, 100], 3)])
+async def test_the_first_read_of_a_queue_is_sized_by_the_largest_that_this_node_has_stored(stored_sizes, requests):
     node, make = SlowNode(WINDOW_MAX), Maker(ManualClock())
     reader = BodyReader(node, lambda: node.now_s)
-    reader.expect(2, stored_size)
+    for size in stored_sizes:
+        reader.expect(2, size)
 
     assert len(await reader.read(2, [make.address() for _ in range(3)], PLAIN)) == 3
     assert node.requests == requests
