@@ -91,9 +91,9 @@ runs. The cluster's guide uses these figures to [size a cluster](../guides/clust
 {sustained_rate}
 
 The third run overloads the cluster. It measures the highest rate again, and then raises the offered load in steps, up
-to four times that rate. The load skips a send if 1,000 sends are still unanswered. The run is made three times: with
-healthy servers, with a Cassandra that gets only a tenth of a core, and without Redis. For each version of CQS, the
-table has the highest rate of deliveries, and the rate in the last step, where the load is heaviest.
+to four times that rate. The clients skip a scheduled send while 1,000 sends are unanswered. The run is made three
+times: with healthy servers, with a Cassandra that gets only a tenth of a core, and without Redis. For each version of
+CQS, the table has the highest rate of deliveries, and the rate in the last step, where the load is heaviest.
 
 ![Delivered against offered messages a second](../images/offered.svg)
 
@@ -123,8 +123,9 @@ the share of receives that got no message. The last four columns give the durati
 
 {cqs_table}
 
-As in the EQS paper, a topic copies messages of 5 kB to twenty queues. `cqs` is one server, and `cqs-redis-cassandra` is
-a cluster. A raw delivery has only the message's body, and an envelope wraps the body in the JSON of SNS.
+The next table repeats the EQS paper's test, in which a topic copies messages of 5 kB to twenty queues. `cqs` is one
+server, and `cqs-redis-cassandra` is a cluster. A raw delivery has only the message's body, and an envelope wraps the
+body in the JSON of SNS.
 
 {topics}
 

@@ -83,7 +83,8 @@ def _word_ramp(rows: list[Row]) -> str:
     low, high = "ms, load under 25 %", "ms, load over 90 %"
     return (
         f"Our queue spreads over more throttled Redis servers as the load rises. A message arrives in {scaled[low]:,} "
-        f"ms under a low load and {scaled[high]:,} ms under a high load, or {fixed[high]:,.0f} ms without spreading."
+        f"ms under a low load and {scaled[high]:,} ms under a high load. If the queue stays on one server, a message "
+        f"takes {fixed[high]:,.0f} ms under the high load."
     )
 
 

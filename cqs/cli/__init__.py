@@ -41,7 +41,7 @@ SECTIONS = {
         "purge": ("queues.purge", "Delete all messages of a queue."),
         "redrive": ("messages.redrive", "Move messages out of a dead-letter queue."),
         "resend": ("messages.resend", "Send copies of messages, to the same or another queue."),
-        "change": ("messages.change", "Delete, hide or reveal messages by id."),
+        "change": ("messages.change", "Delete, reveal, hide or hasten messages by id."),
         "damaged": ("messages.damaged", "List and delete damaged messages."),
     },
     "Topics": {

@@ -99,7 +99,8 @@ file. `cqs config` shows each value and where it came from. `--config` also read
 [ElasticMQ and goaws](#files-of-other-servers), and [CloudFormation templates](../guides/templates.md).
 
 - To turn a boolean setting off, put `no-` before its flag's name, as in `--no-console`.
-- Sizes take the units `kB`, `MB` and `GB` (powers of 1,000), or `KiB`, `MiB` and `GiB` (powers of 1,024).
+- Sizes take the units `kB`, `MB` and `GB` (powers of 1,000), or `KiB`, `MiB` and `GiB` (powers of 1,024). A size
+  without a unit is in bytes.
 - Times take the units `ms`, `s`, `m` and `h`.
 - Write a list with commas between its items, or as a TOML array.
 - Files must be in UTF-8, with or without a byte order mark.

@@ -107,7 +107,8 @@ class Backends:
     cassandra_writes: str = setting(
         "local",
         values.choice("local", "each"),
-        "Which data centres must store a send or a delete before CQS acknowledges it.",
+        "Which data centres must store a send or a delete before CQS acknowledges it. With local, a quorum in this "
+        "node's data centre is enough. With each, every data centre needs a quorum.",
     )
     cassandra_user: str = setting("", values.text("name"), "User name for Cassandra.")
     cassandra_password: str = setting("", values.text(is_secret=True), "Password for Cassandra.")
@@ -153,7 +154,8 @@ class Clustering:
         "",
         values.base_url(),
         "URL at which other servers, the Python client cqs.client and links in the console reach this node. If empty, "
-        "CQS uses public_url, or else the settings host and port. The machine's name then replaces 0.0.0.0 or ::.",
+        "CQS uses public_url, or else the settings host and port. If host is 0.0.0.0 or ::, CQS uses the machine's "
+        "name in its place.",
     )
     workers: int = setting(
         1,
@@ -250,9 +252,9 @@ class Bounds:
     shed_after_ms: int = setting(
         5_000,
         values.duration(0, _HOUR_MS),
-        "How long an overload may last before CQS rejects calls. A queue is overloaded while its calls have to wait "
-        "without a break. After this time, a call that has waited for one second gets RequestThrottled. A receive "
-        "gets an empty response instead.",
+        "How long an overload may last before CQS rejects calls. A queue is overloaded for as long as at least one "
+        "of its calls is waiting for memory. After this time, a call that has waited for one second gets "
+        "RequestThrottled. A receive gets an empty response instead.",
     )
     header_max: int = setting(
         16_384, values.size(1_000, 1_000_000), "Maximum size of a request's first line and headers together."
@@ -320,8 +322,8 @@ class Listening:
         _LOCAL_ORIGINS,
         values.origins(),
         "Origins of the web pages that may call the API (CORS). Requests with any other Origin header are refused. "
-        "`:*` matches any port. If auth is open, these host names are also accepted in the Host header of a GET "
-        "request.",
+        "`:*` matches any port. If auth is open, CQS also checks the Host header of GET requests. To allow a name "
+        "that CQS refuses there, add `http://NAME` to this list.",
     )
     tls_cert: str = setting(
         "",
@@ -458,9 +460,9 @@ class Security:
         "open",
         values.choice("open", "signed", "enforced"),
         "How requests are checked. With open, any credentials are accepted. With signed, a request must be signed "
-        "(Signature Version 4) with an access key of this server. The key reaches only its account's queues, and any "
-        "Deny in their policies applies. enforced is like signed, but the policy of a queue or topic can also admit "
-        "other accounts.",
+        "(Signature Version 4) with an access key of this server. An access key can use only the queues of its own "
+        "account, and a Deny in a queue's policy still applies. enforced is like signed, but the policy of a queue or "
+        "topic can also admit other accounts.",
     )
     master_key: str = setting(
         "",

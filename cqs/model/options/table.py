@@ -140,13 +140,15 @@ ATTRIBUTES = {one.name: one for one in (
                    Fits.ALL, "Which queues may use this queue as their dead-letter queue.", "Queues that may use it"),
     QueueAttribute("KmsMasterKeyId", "kms_key_id", Kind(_KEY_RULE, _read_key, refusal=f"Must have {_KEY_RULE}."),
                    Fits.ALL,
-                   f"{_ENCRYPTS} with the server's master key, unless `auth` is `open`. CQS never calls AWS KMS.",
+                   f"{_ENCRYPTS} with the server's master key, unless the setting `auth` is `open`. CQS never calls "
+                   "AWS KMS.",
                    "KMS key id"),
     QueueAttribute("KmsDataKeyReusePeriodSeconds", "kms_reuse_s",
                    number(limits.KMS_REUSE_S_MIN, limits.KMS_REUSE_S_MAX, SECONDS), Fits.ALL,
                    "CQS reports this value to clients, but does not use it.", "Key reuse"),
     QueueAttribute("SqsManagedSseEnabled", "is_sse_managed", SWITCH, Fits.ALL,
-                   f"{_ENCRYPTS}. If `auth` is `open`, it has no effect. Otherwise the default is false.",
+                   f"{_ENCRYPTS}. If the setting `auth` is `open`, this attribute has no effect. Otherwise its default "
+                   "is false, unless the setting `encrypt_messages` is on.",
                    "Managed encryption"),
     QueueAttribute("FifoQueue", "is_fifo", SWITCH, Fits.FIFO,
                    "Makes the queue a FIFO queue. A queue's type can't be changed later.", "FIFO"),
@@ -159,7 +161,7 @@ ATTRIBUTES = {one.name: one for one in (
                    "Deduplication scope"),
     QueueAttribute("FifoThroughputLimit", "throughput_limit",
                    choice({ThroughputLimit.QUEUE: "Queue", ThroughputLimit.GROUP: "Message group"}), Fits.FIFO,
-                   "A limit per message group (high throughput mode) requires deduplication per message group.",
+                   "The value perMessageGroupId (high throughput mode) requires deduplication per message group.",
                    "Throughput limit per"),
 )}
 FLOW_TAGS = (
@@ -212,7 +214,7 @@ _TAGS = (
         "Expired messages [move to the dead-letter queue](extensions.md#dead-lettering-expired-messages)."),
     HINT := Tag("cqs:consistency-hint", "", Kind(f"a whole number from 1 to {HINT_MAX}, or auto",
                 lambda text: HINT_AUTO if text == "auto" else _HINT.read(text)), Fits.STANDARD,
-                "While Redis is unavailable, receives pick at random among this many oldest messages, which "
+                "While Redis is unavailable, receives pick at random among this many of the oldest messages, which "
                 "[reduces duplicates](extensions.md#consistency-hint)."),
 )
 # fmt: on

@@ -128,8 +128,8 @@ TOPIC_COUNTERS: dict[str, Metric] = {
 TOPIC_COPIES = _of_topic(
     "copies",
     "Copies of published messages for matching subscriptions. The outcome is `delivered` or, for a refused copy, "
-    "`dead_lettered`, `kept` or `dropped`. A webhook's copy first counts as `queued`, and as `retried` for each "
-    "retry.",
+    "`dead_lettered`, `kept` or `dropped`. A webhook's copy counts once as `queued`, then as `retried` for each "
+    "retry, and once more with its final outcome.",
     "outcome",
 )
 TOPIC_KEPT = _declare(
@@ -249,8 +249,8 @@ QUEUE_STALLED = _declare(
 QUEUE_FAILING = _declare(
     "cqs_messages_failing",
     Kind.GAUGE,
-    "Messages or FIFO groups that are redelivered again and again, in this node's sample (only queues that have any). "
-    "If queue_series is used up, 20 more queues still get this series.",
+    "Messages or FIFO groups that are redelivered again and again (only queues that have any). Each node watches a "
+    "limited sample of messages. If queue_series is used up, 20 more queues still get this series.",
     labels=QUEUE_LABELS,
 )
 QUEUE_DAMAGED = _declare(
@@ -308,7 +308,7 @@ CERTIFICATE_EXPIRY = _declare(
 UNRESOLVED_NAMES = _declare(
     "cqs_unresolved_names",
     Kind.GAUGE,
-    "Host names of databases, Redis servers and other servers of a pair whose last lookup failed.",
+    "Host names whose last DNS lookup failed. They name databases, Redis servers or the other server of a pair.",
 )
 JOURNAL_MISSING = _declare(
     "cqs_journal_missing_events_total",
@@ -340,8 +340,8 @@ REQUESTS = _declare(
 RETRIES = _declare(
     "cqs_retries_recognized_total",
     Kind.COUNTER,
-    "Messages in calls that an SDK retried and CQS answered with the first attempt's result, including batches. The "
-    "action SendMessage includes the copies of a publish, but not FIFO messages.",
+    "Messages in SDK retries that CQS answered with the first attempt's result. Each message of a batch counts. The "
+    "copies of a retried publish count under the action SendMessage. Retried sends to FIFO queues are not counted.",
     labels=("action",),
 )
 REQUEST_SECONDS = _seconds(
@@ -396,7 +396,7 @@ SWEEP_FOUND = _declare(
 TROUBLE = _declare(
     "cqs_trouble",
     Kind.GAUGE,
-    "1 for each problem that /ready lists. The label `reason` is the problem's first description.",
+    "1 for each problem that /ready lists. The label `reason` is the problem's description from when it began.",
     labels=("reason",),
 )
 DIRTY = _declare("cqs_dirty_shards", Kind.GAUGE, "Queues that are served from the store until their cache is repaired.")
@@ -435,7 +435,7 @@ CACHE_SERVERS = _declare(
     "cqs_cache_servers",
     Kind.GAUGE,
     "Redis servers of this node's data centre. The state is `in` for a server in use, and `out` for a server whose "
-    "queues others have taken over.",
+    "queues have moved to other Redis servers.",
     labels=("state",),
 )
 CACHE_MEMORY = _declare(

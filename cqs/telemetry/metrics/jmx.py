@@ -161,7 +161,8 @@ COMPOSITES = {
 COMPOSITE_ALIASES = ("CallStats", "CallFailureStats")
 """Those that have the original CQS's names."""
 HISTOGRAMS = {
-    "WaitTimes": "Times from send to first receive since startup, in cumulative buckets from `le_10ms` to `count`.",
+    "WaitTimes": "Histogram of the times from send to first receive, collected since startup. Its cumulative buckets "
+    "run from `le_10ms` (at most 10 ms) to `count` (the total).",
     "ProcessingTimes": "Times from receive to delete, in the same buckets as WaitTimes.",
 }
 """Attributes of a queue's bean, in the order of `Buckets`."""

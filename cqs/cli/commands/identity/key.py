@@ -71,7 +71,9 @@ def delete(session: IdentitySession, key_id: str, yes: bool) -> None:
 
 
 @identity_command(
-    command, "reseal", "Encrypt all secrets again with the first master key. You can then remove the older master keys."
+    command,
+    "reseal",
+    "Encrypt all secrets again with the first key in the setting master_key. You can then remove the older keys.",
 )
 def reseal(session: IdentitySession) -> None:
     done = session.call(shapes.ResealKeysRequest(), shapes.ResealKeysResult)

@@ -9,8 +9,8 @@ import click
 _JOBS = {
     "batch": "Audit journals once, and write a report.",
     "stream": "Audit journals continuously.",
-    "replay": "Run a workload or a recorded journal, and audit it.",
-    "bundle": "Write what spark-submit needs, and print the line to run.",
+    "replay": "Load-test a server with a workload or recorded traffic, and audit the run.",
+    "bundle": "Write the files that spark-submit needs, and print its command line.",
 }
 
 
