@@ -53,7 +53,8 @@ def store(request, spark, tmp_path):
 def test_store_and_journal_reconcile_without_the_key(spark, store, tmp_path):
     settings, read = store
     for turn, is_on in enumerate((False, True, False)):
-        with Server(tmp_path, settings | {"auth": "open", "journal": "full", "encrypt_messages": is_on}) as server:
+        encryption = {"encrypt_messages": is_on, "allow_plain_messages": not is_on}
+        with Server(tmp_path, settings | {"auth": "open", "journal": "full"} | encryption) as server:
             for queue in ("read", "unread"):
                 server.call("CreateQueue", QueueName=queue)
             if turn:
