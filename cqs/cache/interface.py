@@ -17,11 +17,11 @@ answer.
 Order. A standard shard is almost first-in first-out: `put` appends; a message that returns (timeout, visibility 0,
 released) goes to the front again or, once received RECEIVES_BEFORE_BACK times, to the back (SQS). Delayed messages join
 the back when due. Messages that return in one step keep their order (due time, then address). A FIFO shard keeps each
-group in sequence number order, and delivers only the ready messages that precede the group's first message in flight.
-It delivers as many of one group as it can, then of the next. A group that has had its turn goes to the end. Groups
-whose messages return in one step go there in the order of those messages. A pool is a standard shard that serves its
-tenants and their zones in turns (`cqs.cache.memory.pointers`), and a zone's messages by priority, vesting time (when
-they became ready) and address.
+group in sequence number order. While a group has messages in flight, the shard delivers only ready messages that
+precede those and have been taken before. It delivers as many of one group as it can, then of the next. A group that
+has had its turn goes to the end. Groups whose messages return in one step go there in the order of those messages. A
+pool is a standard shard that serves its tenants and their zones in turns (`cqs.cache.memory.pointers`), and a zone's
+messages by priority, vesting time (when they became ready) and address.
 
 Back-off. The calls that end leases take a `BackoffRule`. With one, a message whose lease ends is delayed first, and on
 a FIFO shard it goes on holding up its group.

@@ -170,8 +170,10 @@ class ShardModel:
         """Returns the messages of each FIFO group that may be delivered, in order."""
         groups: dict[str | None, list[int]] = {}
         locked: set[str | None] = set()
+        busy = {note.group for note in self.notes.values() if note.state is State.IN_FLIGHT}
         for note in sorted(self.notes.values(), key=lambda note: note.address):
-            if note.state is State.IN_FLIGHT:
+            is_new = note.state is State.READY and not note.number
+            if note.state is State.IN_FLIGHT or (is_new and note.group in busy):
                 locked.add(note.group)
             elif note.state is State.READY and note.group not in locked:
                 groups.setdefault(note.group, []).append(note.address)

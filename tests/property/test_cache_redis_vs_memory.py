@@ -107,7 +107,9 @@ class TwinMachine(RuleBasedStateMachine):
     def entry(self, delay_ms: int, age_ms: int, group: int) -> Entry:
         self.addresses.append(address := len(self.addresses) + 1)
         now_ms = self.clock.now_ms()
-        entry = Entry(address=address, sent_ms=now_ms - age_ms, sequence=address if self.is_fifo else 0)
+        is_late = address % 3 == 0 and not self.window  # It stands before the two messages that came last.
+        sequence = 10 * address - 25 * is_late if self.is_fifo else 0
+        entry = Entry(address=address, sent_ms=now_ms - age_ms, sequence=sequence)
         entry.group = f"g{group}" if self.is_fifo or group < self.tenants else None
         entry.visible_ms = now_ms + delay_ms if delay_ms else 0
         return entry

@@ -11,6 +11,16 @@ Each group keeps its ready and its in-flight messages in sequence number order.
     sequence   1   2   3   4   5   6         of a group, only messages ready BEFORE its first one in flight may be
                r   r   F   r   d   r         delivered: here 1 and 2. Delayed messages (d) are not in the group yet.
 
+They must also have been taken before: their own timeout has ended, or they were released. Concurrent sends can reach
+the cache in another order than that of their sequence numbers, so a new message can stand before one in flight:
+
+    node A                      cache                           node B
+    ──────                      ─────                           ──────
+    claims 1, and is slow                                       claims 2
+                                2 ◄──────────────────────────── puts 2
+                                2 is in flight ───────────────► a consumer works on 2
+    puts 1 ───────────────────► 1 waits, or the group would have a second consumer
+
 The first slots of the list `_ready` may be used up: popping advances a mark instead of shifting the list, so a group of
 100,000 messages costs no more than a group of one, and a group of one is small.
 """
@@ -61,11 +71,11 @@ class Group:
         return self._ready[self._mark].sequence if self._mark < len(self._ready) else 0
 
     def first(self, lock: Entry | None) -> Entry | None:
-        """Returns the first ready message, if it precedes `lock`."""
+        """Returns the first ready message, if there is no `lock`, or if it precedes that and was taken before."""
         if self._mark == len(self._ready):
             return None
         entry = self._ready[self._mark]
-        return entry if lock is None or place(entry) < place(lock) else None
+        return entry if lock is None or (entry.receive_number and place(entry) < place(lock)) else None
 
     def add(self, entry: Entry) -> None:
         """Inserts a ready message at its position."""

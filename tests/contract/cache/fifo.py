@@ -61,6 +61,32 @@ class FifoRules:
 
         assert of(await fifo.take()) == []
 
+    @pytest.mark.parametrize("is_deleted", [True, False])
+    async def test_late_message_with_an_earlier_sequence_number_gives_its_group_no_second_consumer(
+        self, fifo: CacheBench, is_deleted: bool
+    ) -> None:
+        await fifo.put(2, 3, group="a")
+        assert of(await fifo.take()) == [2, 3]
+
+        await fifo.put(1, group="a")
+        assert of(await fifo.take()) == []
+        await fifo.remove(2)
+        assert of(await fifo.take()) == []
+
+        await (fifo.remove(3) if is_deleted else fifo.run_out())
+        assert of(await fifo.take()) == ([1] if is_deleted else [1, 3])
+
+    async def test_late_message_does_not_come_with_one_that_returns_before_its_group_is_free(
+        self, fifo: CacheBench
+    ) -> None:
+        await fifo.put(1, 3, group="a")
+        first, _ = (await fifo.take()).received
+        await fifo.hide(first, 0)
+
+        await fifo.put(2, group="a")
+
+        assert of(await fifo.take()) == [1]
+
     async def test_deleting_part_of_a_batch_keeps_the_group_locked(self, fifo: CacheBench) -> None:
         await fifo.put(1, 2, 3, 4, group="a")
         await fifo.take(3)
@@ -121,14 +147,6 @@ class FifoRules:
         await fifo.run_out(1_000)
 
         assert of(await fifo.take()) == [1, 2]
-
-    async def test_message_put_late_before_an_in_flight_one_may_be_taken(self, fifo: CacheBench) -> None:
-        await fifo.put(2, 3, group="a")
-        await fifo.take(1)
-
-        await fifo.put(1, group="a")
-
-        assert of(await fifo.take()) == [1]
 
     async def test_as_many_of_one_group_as_possible_then_others(self, fifo: CacheBench) -> None:
         await fifo.put(1, group="a")

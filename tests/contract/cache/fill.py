@@ -253,9 +253,14 @@ class FillRules:
 
         assert of(await absent_fifo.take()) == [1, 2, 3, 4, 6, 7, 8, 9, 10]
 
-    async def test_filled_lease_locks_its_group(self, absent_fifo: CacheBench) -> None:
+    @pytest.mark.parametrize("receives", [0, 1])
+    async def test_filled_lease_locks_its_group_but_for_an_earlier_message_that_returns(
+        self, absent_fifo: CacheBench, receives: int
+    ) -> None:
+        earlier = absent_fifo.entry(1, group="a")
+        earlier.receive_count = earlier.receive_number = receives
         leased = absent_fifo.leased(2, for_ms=5_000, receive_number=9, group="a")
-        await absent_fifo.open(absent_fifo.entry(3, group="a"), leased, absent_fifo.entry(1, group="a"))
+        await absent_fifo.open(absent_fifo.entry(3, group="a"), leased, earlier)
 
-        assert of(await absent_fifo.take()) == [1]
+        assert of(await absent_fifo.take()) == [1] * receives
         assert of(await absent_fifo.take()) == []

@@ -59,8 +59,7 @@ if is_fifo then
   for _, name in ipairs(groups) do
     if not is_offered[name] then
       is_offered[name] = true
-      local lock = first_of(BASE .. 'locks', name)
-      if not lock or first_of(BASE .. 'fifo', name, lock) then
+      if not first_of(BASE .. 'locks', name) then
         enter(name)
       end
     end

@@ -17,7 +17,7 @@ if is_fifo then
     groups[i], members[i], is_seen[address] = name, name .. '\0' .. sequence .. '\0' .. address, true
   end
 
-  -- include: fast_groups
+  -- include: fast_groups taken
   local from = 1
   for i, name in ipairs(groups) do
     if name ~= groups[i + 1] then
@@ -28,7 +28,8 @@ if is_fifo then
       else
         lock = first_of(BASE .. 'locks', name)
       end
-      if first_of(BASE .. 'fifo', name, lock) then
+      local first = first_of(BASE .. 'fifo', name, lock)
+      if first and (not lock or was_taken(first)) then
         enter(name)
       elseif not lock then
         call('ZREM', BASE .. 'groups', name)

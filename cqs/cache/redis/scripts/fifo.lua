@@ -1,7 +1,8 @@
 -- The line of a FIFO shard. All groups share a few keys; a message's member in them: group \0 sequence \0 address.
 --
 --   fifo    zset  ready messages, all of score 0: ordered by group, sequence, address
---   locks   zset  in-flight messages, likewise. A group hands out only what precedes its first one here
+--   locks   zset  in-flight messages, likewise. A group that has some hands out only messages that precede the first one
+--                 and have been taken before, see cqs/cache/memory/fifo.py
 --   busy    hash  group -> how many of its messages are in flight
 --   groups  zset  the rotation: groups with messages to hand out, by turn. While the shard fills, the turn is the
 --                 sequence of the first message; later, counters in the state: `turn` at the end, `front` before all
@@ -17,6 +18,8 @@ local function fifo_line(s)
   local group, lock
   local served, started = {}, {}
   local is_filling = not s.is_ready
+
+  -- include: taken
 
   local function member_of(m)
     if not m.member then
@@ -43,7 +46,7 @@ local function fifo_line(s)
 
   -- Whether the ready member `first`, if any, may be handed out while `held`, if any, is its group's first in flight.
   local function is_free(name, first, held)
-    return first and (not held or stands_before(name, first, held))
+    return first and (not held or (stands_before(name, first, held) and was_taken(first)))
   end
 
   -- Adds the group to the rotation, unless it is there.
@@ -73,14 +76,16 @@ local function fifo_line(s)
 
   -- Groups enter the rotation in the order in which they would if the messages were added one by one.
   local function add(messages, is_first)
-    local members, ages, locks, is_entered = {}, {}, {}, {}
+    local members, ages, locks, firsts, is_entered = {}, {}, {}, {}, {}
     for i, m in ipairs(messages) do
       local member = member_of(m)
       local name = m.group
       members[2 * i - 1], members[2 * i], ages[2 * i - 1], ages[2 * i] = 0, member, sent_of(m), m.address
       if not is_filling and not is_entered[name] then
         local held = locks[name] or first_of(LOCKS, name)
-        if is_free(name, member, held) or (not locks[name] and is_free(name, first_of(FIFO, name), held)) then
+        local first = held and (firsts[name] or first_of(FIFO, name))
+        firsts[name] = first and stands_before(name, first, member) and first or member
+        if is_free(name, firsts[name], held) then
           enter(name, is_first)
           is_entered[name] = true
         end
@@ -167,7 +172,7 @@ local function fifo_line(s)
       if group then
         local addresses, members = {}, {}
         for _, member in ipairs(call('ZRANGEBYLEX', FIFO, '[' .. group .. '\0', '(' .. group .. '\1', 'LIMIT', 0, n)) do
-          if lock and not stands_before(group, member, lock) then
+          if not is_free(group, member, lock) then
             break
           end
           members[#members + 1] = member
