@@ -195,6 +195,7 @@ class Fallback(Mechanism):
             raise
         finally:
             if leased:
+                is_lost = is_lost or shard in self.marks  # The cache may have failed during this take.
                 self.faults.note_uncached(queue, began_ms, min(one.sent_ms for one in leased), is_lost)
         return kept, not whole
 
