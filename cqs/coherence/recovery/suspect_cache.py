@@ -5,8 +5,10 @@ A cache is suspect if it may have missed a delete, a purge or a lease."""
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
+from msgspec.structs import replace
+
 from cqs.cache.interface import Entry, Received, State
-from cqs.coherence.entries import to_entry, to_state
+from cqs.coherence.entries import compute_free_ms, to_entry, to_state
 from cqs.coherence.loading.cache_updates import CacheUpdates
 from cqs.coherence.queues.registry_sync import RegistrySync
 from cqs.coherence.recovery.lost_leases import LostLeases
@@ -58,7 +60,8 @@ class SuspectCache(Mechanism):
             replaced = [one for one in left if _is_being_replaced(one, stored, leases)]
             for one in replaced:
                 del stored[one.address]
-            leases = {**leases, **{one.address: one for one in stored.values() if one.hidden_until_ms > now_ms}}
+            hidden = (one.address for one in left if _is_hidden(queue, one, stored.get(one.address), now_ms))
+            leases = {**leases, **{address: stored[address] for address in hidden}}
             foreign = [one for one in left if _is_foreign(one, leases.get(one.address))]
             await self._hide_foreign(queue, foreign, leases)
             await self.fallback_leases.withdraw(queue, replaced, [])
@@ -74,7 +77,8 @@ class SuspectCache(Mechanism):
         return await self.lost_leases.skip(queue, left, {one.address for one in foreign}, attempt_id)
 
     async def _hide_foreign(self, queue: Queue, foreign: Sequence[Received], leases: Mapping[int, Lease]) -> None:
-        """Keeps messages hidden for as long as another receiver's lease lasts."""
+        """Keeps messages hidden for as long as another receiver's lease lasts. After a lease that has already ended,
+        the cache begins the back-off anew."""
         shard, adopted = shard_of(queue), []
         for one in foreign:
             lease = leases[one.address]
@@ -83,7 +87,8 @@ class SuspectCache(Mechanism):
             elif shard.is_fifo:
                 await self.cache.hide(shard, one.ticket, lease.hidden_until_ms)
             else:
-                adopted.append((one.receive_number, self._to_entry(queue, one, lease)))
+                entry = replace(self._to_entry(queue, one, lease), visible_ms=lease.hidden_until_ms)
+                adopted.append((one.receive_number, entry))
         await self.fallback_leases.adopt(queue, adopted)
 
     async def _read_store(self, queue: Queue, taken: Sequence[Received]) -> tuple[set[int], dict[int, Lease]]:
@@ -129,6 +134,15 @@ class SuspectCache(Mechanism):
     def _to_entry(self, queue: Queue, taken: Received, lease: Lease) -> Entry:
         stored = Stored(taken.address, taken.sent_ms, 0, taken.group, taken.sequence, lease)
         return to_entry(queue, stored, self.clock.now_ms())
+
+
+def _is_hidden(queue: Queue, received: Received, lease: Lease | None, now_ms: int) -> bool:
+    """Returns whether the stored lease lasts, or the back-off after a receive that the cache has missed. The cache
+    itself times the back-off after a receive that it knows."""
+    if lease is None:
+        return False
+    is_missed = lease.receive_count >= received.receive_count
+    return (compute_free_ms(queue, lease) if is_missed else lease.hidden_until_ms) > now_ms
 
 
 def _is_being_replaced(received: Received, stored: Mapping[int, Lease], own: Mapping[int, Lease]) -> bool:

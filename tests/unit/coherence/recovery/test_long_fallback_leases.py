@@ -201,3 +201,18 @@ async def test_a_receive_that_took_the_message_before_the_repair_does_not_delive
     resume.set()
 
     assert await receiving == []
+
+
+async def test_a_suspect_cache_that_has_missed_a_receive_keeps_its_back_off_and_its_count():
+    town, a, b, _ = await two_nodes()
+    queue = await a.create("failing", {"cqs:backoff": "20s"})
+    await a.send(queue, "one")
+    await begin_outage(town, queue)
+    assert len(await a.receive(queue, 1, visibility_ms=1_000)) == 1
+    await town.pass_ms(2_000, is_working=False)
+    town.mend()
+
+    assert await b.bodies(queue) == []
+
+    await town.pass_ms(20_000)
+    assert [one.received.receive_count for one in await b.receive(queue, 1)] == [2]
