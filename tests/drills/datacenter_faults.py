@@ -51,8 +51,9 @@ async def traffic_moved(place: Place, run: Run, scale: Scale, rng: random.Random
 def datacenter_gone(*, is_behind: bool = False, is_each: bool = False) -> Nemesis:
     """All of dc1 is killed and clients go to dc2. When dc2 has no more to deliver, dc1 is restarted, receives the hints
     for what it missed, and gets the clients back. `is_behind`: dc2's Cassandra node was down before, and dc1 dies
-    before it has sent dc2 the hints. `is_each`: the nodes run with EACH, until the operator changes that in dc2 because
-    dc1 is gone; dc2 then refuses pops."""
+    before it has sent dc2 the hints. So dc2 lacks the leases of that outage, also those of messages that it has.
+    `is_each`: the nodes run with EACH, until the operator changes that in dc2 because dc1 is gone; dc2 then refuses
+    pops."""
 
     async def nemesis(place: Place, run: Run, scale: Scale, rng: random.Random) -> None:
         assert isinstance(place, TwoDatacenters)
@@ -61,17 +62,22 @@ def datacenter_gone(*, is_behind: bool = False, is_each: bool = False) -> Nemesi
             await asyncio.to_thread(near.cassandra.run_nodetool, "pausehandoff")
         await run.reached(0.1)
         if is_behind:  # A fault of its own, since the kill of dc1 takes the leases of its last moment with it.
+            down_s = time.monotonic()
             async with fault(run, "dc2's Cassandra node down"):
                 await asyncio.to_thread(far.cassandra.kill)
                 killed_s = time.monotonic()
                 await far.start_cassandra()
+        up_s = time.monotonic()
         async with fault(run, "dc1 gone"):
             await near.kill()
+            lost_s = time.monotonic()
             if is_behind:
                 run.history.told[ALONE] = _deleted(run.history, killed_s)
             if is_each:
                 await asyncio.to_thread(_write_locally, far.api)
             await _fail_over_and_back(place, run)
+        if is_behind and not is_each:
+            run.history.uncopied.append(Uncopied(down_s, up_s, lost_s, time.monotonic()))
 
     return nemesis
 
