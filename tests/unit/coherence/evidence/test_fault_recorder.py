@@ -2,13 +2,14 @@
 
 import pytest
 
+from cqs.cache.interface import TakeRequest
 from cqs.errors import OutcomeUnknown
 from cqs.model.sharding.server_list import ServerState
 from cqs.model.sharding.shard import shard_of
 from cqs.node import bootstrap
 from cqs.telemetry.audit import faults
 from cqs.telemetry.audit.faults import Redelivery, merge_faults
-from tests.support.cluster import Town, two_datacenters, two_nodes
+from tests.support.cluster import PLACE, Town, two_datacenters, two_nodes
 from tests.support.engine import make_bench
 
 
@@ -56,6 +57,22 @@ async def test_a_node_that_has_only_received_from_a_new_queue_records_the_loss_o
 
     await a.cache.drop(shard_of(queue))
     await b.engine.coherence.filler.fill(queue)
+
+    assert [(one.kind, one.shards) for one in read()] == [(faults.CACHE_LOST, (queue.uid,))]
+
+
+async def test_a_cache_that_fails_while_a_new_queue_is_served_from_the_store_is_recorded(monkeypatch):
+    town, a, b, queue = await two_nodes()
+    await a.send(queue, "m")
+    read, fallback, lease = record(b), b.engine.coherence.fallback, b.store.lease
+
+    async def lease_and_cut(*arguments):
+        await lease(*arguments)
+        town.cut(PLACE)
+
+    monkeypatch.setattr(b.store, "lease", lease_and_cut)
+    request = TakeRequest(count_max=1, visibility_ms=30_000, retention_ms=3_600_000)
+    assert len(await fallback.take(queue, request, may_give_up=False)) == 1
 
     assert [(one.kind, one.shards) for one in read()] == [(faults.CACHE_LOST, (queue.uid,))]
 
