@@ -43,9 +43,9 @@ def _word_pair(folder: Path) -> str:
     rates = {row["server"]: row["messages/s"] for row in table.load("replicated", folder).rows}
     rabbitmq = max(int(rates[server]) for server in ("rabbitmq", "rabbitmq-prefetch"))
     return (
-        f"**A pair** carries {rates['pair']:,} messages a second. A pgmq queue inside the same PostgreSQL carries "
-        f"{rates['pgmq']:,} messages a second. Three RabbitMQ nodes carry {rabbitmq:,} messages a second if senders "
-        f"wait for each confirmation, and probably more otherwise."
+        f"**A pair** carries {rates['pair']:,} messages a second. On the same database, pgmq, a queue that runs inside "
+        f"PostgreSQL, carries {rates['pgmq']:,} messages a second. Three RabbitMQ nodes carry {rabbitmq:,} messages a "
+        f"second if senders wait for each confirmation, and probably more otherwise."
     )
 
 

@@ -253,8 +253,8 @@ class Bounds:
         5_000,
         values.duration(0, _HOUR_MS),
         "How long an overload may last before CQS rejects calls. A queue is overloaded for as long as at least one "
-        "of its calls is waiting for memory. After this time, a call that has waited for one second gets "
-        "RequestThrottled. A receive gets an empty response instead.",
+        "of its calls is waiting for memory. Once an overload has lasted this long, a call that has waited for one "
+        "second gets RequestThrottled. A receive gets an empty response instead.",
     )
     header_max: int = setting(
         16_384, values.size(1_000, 1_000_000), "Maximum size of a request's first line and headers together."
