@@ -63,7 +63,12 @@ class Copy(msgspec.Struct, frozen=True, gc=False, order=True):
     shard: int
     origin: int
     took_ms: int = 0
-    """How long after the time of its address the sender of a repeat decided."""
+    """How long after the time of its address its sender decided or gave up; 0 before that."""
+
+    @property
+    def is_abandoned(self) -> bool:
+        """Whether this is a repeat whose write has ended with an unknown outcome. It never replaces another copy."""
+        return self.attempt > 1 and self.stage <= Stage.STORED and self.took_ms > 0
 
 
 class SentEntry(Entry, gc=False, kw_only=True):
@@ -135,4 +140,7 @@ def decode(records: bytes) -> list[Copy] | None:
         Copy(attempt, int.from_bytes(address), Stage(stage), shard, int.from_bytes(origin), took_ms)
         for address, attempt, stage, shard, origin, took_ms in unpacked
     )
-    return list({one.address: one for one in found}.values()) if len(found) < RECORDS_MAX else None
+    last: dict[int, Copy] = {}
+    for one in found:
+        last[one.address] = msgspec.structs.replace(one, took_ms=one.took_ms or last.get(one.address, one).took_ms)
+    return list(last.values()) if len(found) < RECORDS_MAX else None

@@ -21,6 +21,15 @@ that:
     n is stored, sees no m ───────► m comes ◄──────────── sees m and n, and waits
     n replaces ───────────────────►         ◄──────────── answers with n       (not waiting: with m, which is discarded)
 
+A repeat whose write ends with an unknown outcome is abandoned: its sender never chooses. A receive that finds such a
+copy discards it if an earlier one is stored, and asks the store about those that are uncertain too:
+
+    attempt 1                       cache                 attempt 2
+    ─────────                       ─────                 ─────────
+    store.append(m) ══ times out ─► m is uncertain        store.append(n) ══ times out
+                                    n is abandoned ◄───── sees no stored copy
+    a receive reads n, finds m in the store, records it as stored, and discards n       (otherwise both are delivered)
+
 Whatever the cache forgets, one copy stays. A copy is withdrawn only for an earlier attempt that is stored, and replaced
 only by a later one, whose sender has given up withdrawing it. A program may give several calls one id. So a key
 counts for nothing once two attempts have one number, or an attempt began after a higher one had ended.
@@ -30,7 +39,7 @@ from collections import deque
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from itertools import combinations
+from itertools import batched, combinations
 from typing import ClassVar, NamedTuple
 
 from cqs.cache import sends
@@ -48,6 +57,7 @@ from cqs.model.message import Message
 from cqs.model.pool import unpack_digest
 from cqs.model.queue import Queue
 from cqs.model.sharding.shard import find_first, shard_of
+from cqs.store.interface import READ_AT_ONCE
 
 LOOKS_MAX, PAUSE_S = 20, 0.05
 """How often others look whether the sender of a repeat has decided, and the pause in between."""
@@ -102,7 +112,7 @@ class ClusterRetries(Retries):
         if isinstance(error, StoreUnavailable):
             await self._exchange(queue, messages, Stage.WITHDRAWN)
             return
-        pairs = zip(messages, await self._exchange(queue, messages, Stage.UNCERTAIN), strict=True)
+        pairs = zip(messages, await self._exchange(queue, messages, Stage.UNCERTAIN, has_ended=True), strict=True)
         needless = [one for one, copies in pairs if _may_discard(one) and self._choose_earlier(queue, one, copies)]
         await self._exchange(queue, needless, Stage.WITHDRAWN, is_everywhere=True)
 
@@ -179,6 +189,10 @@ class ClusterRetries(Retries):
         keyed = [one for one in read if one.invocation and not _may_discard(one) and one.sent_ms > since_ms]
         await self._exchange(queue, keyed, stage)
         known = await self._exchange(queue, messages, stage)
+        abandoned = [one for one, copies in zip(messages, known, strict=True) if _is_abandoned(one, copies)]
+        if abandoned and self.store.reads_confirm:
+            await self._confirm_earlier(queue, abandoned)
+            known = await self._exchange(queue, messages, is_everywhere=True)
         known = await self._wait_for_choices(queue, messages, known, ATTEMPT_MAX + 1)
         unneeded = {
             message.address: kept.address
@@ -187,6 +201,20 @@ class ClusterRetries(Retries):
         }
         await self._discard(queue, unneeded)
         return unneeded
+
+    async def _confirm_earlier(self, queue: Queue, repeats: Sequence[Message]) -> None:
+        """Records the uncertain copies of these repeats' earlier attempts as stored, if the store has them. Never
+        raises."""
+        by_shard: dict[int, list[int]] = {}
+        for message, copies in zip(repeats, await self._exchange(queue, repeats, is_everywhere=True), strict=True):
+            for one in _list_earlier(message, copies):
+                if one.stage is Stage.UNCERTAIN:
+                    by_shard.setdefault(one.shard, []).append(one.address)
+        with suppress(StoreUnavailable):
+            for number, addresses in by_shard.items():
+                shard = queue.with_shard(number)
+                for page in batched(addresses, READ_AT_ONCE, strict=False):
+                    await self._exchange(shard, await self.store.read(shard, page), Stage.STORED)
 
     async def _discard(self, queue: Queue, kept_for: Mapping[int, int]) -> bool:
         """Deletes copies, given by their addresses with those of the copies that stay. Returns whether it did. If the
@@ -208,8 +236,7 @@ class ClusterRetries(Retries):
 
     def _choose_earlier(self, queue: Queue, message: Message, copies: Sequence[Copy]) -> Copy | None:
         """Returns the copy of an earlier attempt for which this message can be withdrawn."""
-        call = message.invocation
-        return self._choose_answer(queue, [one for one in copies if call and one.attempt < call.attempt])
+        return self._choose_answer(queue, _list_earlier(message, copies))
 
     async def _wait_for_choices(
         self, queue: Queue, messages: Sequence[Message | Attempt], known: list[list[Copy]], below: int = 0
@@ -236,14 +263,17 @@ class ClusterRetries(Retries):
         stage: Stage | None = None,
         *,
         is_everywhere: bool = False,
+        has_ended: bool = False,
     ) -> list[list[Copy]]:
-        """Records the messages at this stage, if one is given. Returns the copies of each one's call, by attempt;
-        none where they may belong to several calls."""
+        """Records the messages at this stage, if one is given. `has_ended` says that their sender gives up. Returns the
+        copies of each one's call, by attempt; none where they may belong to several calls."""
         if not messages:
             return []
         shard = shard_of(queue)
-        took_ms = self.clock.now_ms() - ids.ms_of(messages[-1].address) if stage and stage > Stage.STORED else 0
-        keyed = sends.encode(shard, messages, stage or Stage.UNCERTAIN, max(0, min(took_ms, sends.TOOK_MS_MAX)))
+        took_ms = 0
+        if has_ended or (stage and stage > Stage.STORED):
+            took_ms = max(int(has_ended), min(self.clock.now_ms() - ids.ms_of(messages[-1].address), sends.TOOK_MS_MAX))
+        keyed = sends.encode(shard, messages, stage or Stage.UNCERTAIN, took_ms)
         try:
             found = await self.cache.record_sends(shard, keyed, stage is not None, is_everywhere)
         except CacheUnavailable:
@@ -254,6 +284,15 @@ class ClusterRetries(Retries):
 def _may_discard(message: Message) -> bool:
     """Returns whether the message has an invocation and holds no key of a pool, which already keeps copies out."""
     return message.invocation is not None and not unpack_digest(message.sequence)
+
+
+def _is_abandoned(message: Message, copies: Sequence[Copy]) -> bool:
+    return any(one.address == message.address and one.is_abandoned for one in copies)
+
+
+def _list_earlier(message: Message, copies: Sequence[Copy]) -> list[Copy]:
+    """Returns the copies of the attempts before this message's."""
+    return [one for one in copies if message.invocation and one.attempt < message.invocation.attempt]
 
 
 def _is_one_call(copies: Sequence[Copy]) -> bool:
@@ -279,4 +318,5 @@ def _find_substitute(address: int, copies: Sequence[Copy]) -> Copy | None:
     if best is None or own is None:
         return None
     is_replaced = best.stage is Stage.REPLACING and best.attempt > own.attempt
-    return best if is_replaced or own.stage is Stage.WITHDRAWN else None
+    is_preceded = own.is_abandoned and best.attempt < own.attempt
+    return best if is_replaced or is_preceded or own.stage is Stage.WITHDRAWN else None

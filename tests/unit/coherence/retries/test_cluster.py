@@ -2,6 +2,7 @@
 
 import asyncio
 import random
+from contextlib import suppress
 from types import SimpleNamespace
 from unittest import mock
 
@@ -305,6 +306,22 @@ async def test_retry_in_doubt_yields_to_a_first_attempt_that_is_stored_meanwhile
     assert delivered + await sleeping(site.b.engine, no_pause, count_delivered(site)) == 1
 
 
+@pytest.mark.parametrize("order", [1, -1], ids=["earlier first", "later first"])
+@pytest.mark.parametrize("applied", [(True, True), (True, False), (False, True)])
+@pytest.mark.parametrize("numbers", [(1, 2), (2, 3)])
+async def test_attempts_that_all_end_in_doubt_are_delivered_once(site, numbers, applied, order):
+    for number, is_done in zip(numbers, applied, strict=True):
+        site.town.store.fail("append", OutcomeUnknown("timeout"), is_done=is_done)
+        with pytest.raises(OutcomeUnknown):
+            await attempt(site, number)
+    delivered = []
+    for number in numbers[::order]:
+        await (site.a if number % 2 else site.b).repair()
+        for _ in range(4):
+            delivered += await sleeping(site.b.engine, no_pause, site.b.drain(site.queue))
+    assert delivered == ["m"] and not await site.b.stored(site.queue)
+
+
 @pytest.mark.parametrize("numbers", [(1, 1, 2), (2, 1), (2, 2), (2, 1, 3), (1,) * 20 + (2,)])
 async def test_calls_with_a_constant_id_are_all_delivered(site, numbers):
     for number in numbers:
@@ -349,10 +366,11 @@ async def test_retry_after_a_purge_is_stored(site):
     assert await count_delivered(site) == 1
 
 
+@pytest.mark.parametrize("doubt_share", [0, 0.6])
 @pytest.mark.parametrize("is_forgetful", [False, True])
-async def test_any_interleaving_keeps_one_copy(site, is_forgetful):
-    """Three attempts race with receives. One copy stays, the one that the last attempt names, and more only if
-    records are lost."""
+async def test_any_interleaving_keeps_one_copy(site, is_forgetful, doubt_share):
+    """Three attempts race with receives. One copy stays, and more only if records are lost. Unless writes end in doubt,
+    it is the one that the last attempt names."""
     rng, store = random.Random(1), site.town.store
 
     async def pause(_=0, most=12):
@@ -370,7 +388,16 @@ async def test_any_interleaving_keeps_one_copy(site, is_forgetful):
 
         return delayed
 
-    store.append, store.delete = delay(store.append, 50), delay(store.delete, 50)
+    async def append_in_doubt(*args):
+        await append(*args)
+        if doubt_share and rng.random() < doubt_share:
+            raise OutcomeUnknown("timeout")
+
+    async def try_attempt(number):
+        with suppress(OutcomeUnknown):
+            return (await attempt(site, number)).message_id
+
+    append, store.append, store.delete = delay(store.append, 50), append_in_doubt, delay(store.delete, 50)
     for server in site.town.servers.values():
         server.record_sends, server.put = delay(server.record_sends, 12), delay(server.put, 12)
 
@@ -382,18 +409,20 @@ async def test_any_interleaving_keeps_one_copy(site, is_forgetful):
     async def race():
         tasks = []
         for number in (1, 2, 3):
-            tasks.append(asyncio.create_task(attempt(site, number)))
+            tasks.append(asyncio.create_task(try_attempt(number)))
             for _ in range(5):
                 await asyncio.sleep(0)
         await asyncio.gather(*tasks, delay(read_all, 150)())
         await read_all()
-        return tasks[-1].result().message_id
+        return tasks[-1].result()
 
     for _ in range(15 if is_forgetful else 60):
         forget(site, "xy")
         answered = await sleeping(site.b.engine, pause, race())
         stored = [one.message_id for one in await site.b.stored(site.queue)]
-        assert stored if is_forgetful else stored == [answered]
+        assert stored and (is_forgetful or (len(stored) == 1 if doubt_share else stored == [answered]))
+        for node in (site.a, site.b) if doubt_share else ():
+            await sleeping(node.engine, pause, node.repair())
         await sleeping(site.b.engine, pause, count_delivered(site))
 
 
