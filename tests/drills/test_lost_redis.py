@@ -10,12 +10,14 @@ import asyncio
 import os
 import random
 import time
-from collections.abc import Iterator
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager
 
 import pytest
 
 from benchmarks.scheduled_load import ScheduledLoad, Workload
 from cqs.model import ids
+from cqs.model.queue import Queue
 from cqs.store.cassandra import CassandraStore, Options
 from cqs.util.clock import SystemClock
 from deploy.cluster.cluster import Cluster, Share
@@ -45,7 +47,7 @@ MOVE_S = 15
 QUEUES = int(os.environ.get("DRILL_QUEUES", 2_000))
 THIN_RATE, LATE_S = 100, 2
 DELETES = int(os.environ.get("DRILL_DELETES", 2_000_000))
-DELETED_AT_ONCE, RATE, OUTAGE_S = 50, 500, 25
+DELETED_AT_ONCE, RATE, OUTAGE_S, GAPS_S_MAX = 50, 500, 25, 120
 BACKLOG, BACKLOG_SHARE_MIN, WORK_S = 80_000, 0.9, 0.2
 TAIL, TAIL_S_MAX = 1_000, 5
 
@@ -60,24 +62,40 @@ def list_endpoints(cluster: Cluster) -> list[str]:
     return [node.endpoint for node in cluster.apis]
 
 
-async def write_history(cluster: Cluster) -> None:
-    """Leaves the tombstones of DELETES messages in the only queue, as one more node would. The messages themselves are
-    never stored, which would take ten minutes."""
-    options, clock = Options(hosts=tuple(cluster.ring.contact_points), port=cluster.ring.port), SystemClock()
-    store, addresses, began_s = CassandraStore(options, clock), ids.Addresses(clock, random.Random()), time.monotonic()
+@asynccontextmanager
+async def open_store(cluster: Cluster) -> AsyncIterator[tuple[CassandraStore, Queue]]:
+    """Yields the store as one more node would open it, and its only queue."""
+    store = CassandraStore(Options(hosts=tuple(cluster.ring.contact_points), port=cluster.ring.port), SystemClock())
     await store.open()
     try:
         (queue,) = await store.queues()
-        for _ in range(0, DELETES, DELETED_AT_ONCE * options.partition_count):
+        yield store, queue
+    finally:
+        await store.close()
+
+
+async def write_history(cluster: Cluster) -> int:
+    """Leaves the tombstones of DELETES messages in the queue, and returns the last address. The messages themselves are
+    never stored, which would take ten minutes."""
+    addresses, began_s = ids.Addresses(SystemClock(), random.Random()), time.monotonic()
+    async with open_store(cluster) as (store, queue):
+        for _ in range(0, DELETES, DELETED_AT_ONCE * store.partition_count):
             batch = [
                 address | partition << ids.INCARNATION_BITS
-                for partition in range(options.partition_count)
+                for partition in range(store.partition_count)
                 for address in addresses.take(DELETED_AT_ONCE)
             ]
             await store.delete(queue, batch)
-    finally:
-        await store.close()
     print(f"\n{DELETES:,} deletes took {time.monotonic() - began_s:.0f} s")
+    return batch[-1]
+
+
+async def run_until_past(cluster: Cluster, load: ScheduledLoad, address: int) -> None:
+    """Runs the load until the nodes have stored gaps up to this address. Gaps trail the clock by half a minute or more,
+    and that much of the written history is a million tombstones, which no real queue leaves so quickly."""
+    async with open_store(cluster) as (store, queue), asyncio.timeout(GAPS_S_MAX):
+        while not (await store.scanner.known.load(queue)).covers(ids.partition_of(address), ids.key_of(address)):
+            await load.run(STEP_S)
 
 
 @pytest.mark.parametrize("count_max", [1, 10])
@@ -112,8 +130,9 @@ async def test_a_queue_with_a_long_history_behind_a_delayed_message_outlasts_the
     async with ScheduledLoad(list_endpoints(cluster), Workload(queues=1, consumers=16), seed) as load:
         await load.call("SendMessage", 0, MessageBody="delayed", DelaySeconds=900)
         load.rate = RATE / 10
-        await write_history(cluster)
+        last = await write_history(cluster)
         show("with Redis", load, await load.run(WARM_UP_S + STEP_S, RATE))
+        await run_until_past(cluster, load, last)
         for redis in cluster.redises:
             redis.kill()
         lost = show("without Redis", load, await load.run(OUTAGE_S))
