@@ -46,50 +46,50 @@ class RoutedCache:
     def __init__(self, router: Router, *, is_for_slow: bool = False) -> None:
         self._router = router
         self._is_for_slow = is_for_slow
-        self._route = router.route
+        self._route = router.wait_for_place
 
     async def state(self, shard: Shard) -> ShardState:
-        server, shard, _ = self._route(shard)
+        server, shard, _ = await self._route(shard)
         return await server.cache.state(shard)
 
     async def begin_fill(
         self, shard: Shard, retention_ms: int, pool: Pool | None = None, is_partial: bool = False
     ) -> int | None:
-        server, shard, _ = self._route(shard)
+        server, shard, _ = await self._route(shard)
         return await server.cache.begin_fill(shard, retention_ms, pool, is_partial)
 
     async def begin_top_up(self, shard: Shard) -> tuple[int, Overflow] | None:
-        server, shard, _ = self._route(shard)
+        server, shard, _ = await self._route(shard)
         return await server.cache.begin_top_up(shard)
 
     async def fill(
         self, shard: Shard, epoch: int, entries: Sequence[Entry], *, is_last: bool, rest: Overflow | None = None
     ) -> bool:
-        server, shard, _ = self._route(shard)
+        server, shard, _ = await self._route(shard)
         return await server.cache.fill(shard, epoch, entries, is_last=is_last, rest=rest)
 
     async def put(self, shard: Shard, entries: Sequence[Entry], epoch: int | None = None, window: int = 0) -> Residency:
-        server, shard, _ = self._route(shard)
+        server, shard, _ = await self._route(shard)
         return await server.cache.put(shard, entries, epoch, window)
 
     async def find_bodiless(self, shard: Shard, start: int, count: int) -> tuple[int, list[int]]:
-        server, shard, _ = self._route(shard)
+        server, shard, _ = await self._route(shard)
         return await server.cache.find_bodiless(shard, start, count)
 
     async def add_contents(self, shard: Shard, epoch: int, messages: Sequence[Message]) -> int:
-        server, shard, _ = self._route(shard)
+        server, shard, _ = await self._route(shard)
         return await server.cache.add_contents(shard, epoch, messages)
 
     async def take(self, shard: Shard, request: TakeRequest) -> Taken:
-        server, shard, _ = self._route(shard)
+        server, shard, _ = await self._route(shard)
         return await server.cache.take(shard, request)
 
     async def lock(self, shard: Shard, token: int, hold_ms: int) -> bool:
-        server, shard, _ = self._route(shard)
+        server, shard, _ = await self._route(shard)
         return await server.cache.lock(shard, token, hold_ms)
 
     async def forget_takes(self, shard: Shard, invocations: Sequence[Invocation]) -> None:
-        server, shard, _ = self._route(shard)
+        server, shard, _ = await self._route(shard)
         await server.cache.forget_takes(shard, invocations)
 
     async def find_ready(self, shards: Sequence[Shard], request: TakeRequest) -> dict[Shard, bool]:
@@ -100,73 +100,74 @@ class RoutedCache:
 
         replaying, empty = set[Shard](), set[Shard]()
         with contextlib.suppress(CacheUnavailable):
-            empty.update(*await _gather_reached(list_empty(*part) for part in self._split_by_server(shards).items()))
+            by_server = await self._split_by_server(shards)
+            empty.update(*await _gather_reached(list_empty(*part) for part in by_server.items()))
         return {shard: shard in replaying for shard in shards if shard not in empty}
 
     async def hide(
         self, shard: Shard, ticket: Ticket, until_ms: int, may_shorten: bool = True, backoff: BackoffRule | None = None
     ) -> Outcome:
-        server, shard, _ = self._route(shard)
+        server, shard, _ = await self._route(shard)
         return await server.cache.hide(shard, ticket, until_ms, may_shorten, backoff)
 
     async def adopt(self, shard: Shard, leased: Entry, number: int) -> Outcome:
-        server, shard, _ = self._route(shard)
+        server, shard, _ = await self._route(shard)
         return await server.cache.adopt(shard, leased, number)
 
     async def fence(self, shard: Shard, tickets: Sequence[Ticket], hold_ms: int) -> list[Outcome]:
-        server, shard, _ = self._route(shard)
+        server, shard, _ = await self._route(shard)
         return await server.cache.fence(shard, tickets, hold_ms)
 
     async def give_back(self, shard: Shard, tickets: Sequence[Ticket]) -> int:
-        server, shard, _ = self._route(shard)
+        server, shard, _ = await self._route(shard)
         return await server.cache.give_back(shard, tickets)
 
     async def register_pop(self, shard: Shard, tickets: Sequence[Ticket]) -> bool:
-        server, shard, _ = self._route(shard)
+        server, shard, _ = await self._route(shard)
         return await server.cache.register_pop(shard, tickets)
 
     async def remove(self, shard: Shard, addresses: Sequence[int]) -> int:
-        server, shard, _ = self._route(shard)
+        server, shard, _ = await self._route(shard)
         return await server.cache.remove(shard, addresses)
 
     async def filter_removed(self, shard: Shard, addresses: Sequence[int]) -> list[int]:
-        server, shard, _ = self._route(shard)
+        server, shard, _ = await self._route(shard)
         return await server.cache.filter_removed(shard, addresses)
 
     async def reveal(self, shard: Shard, retention_ms: int, limit: int, backoff: BackoffRule | None = None) -> Revealed:
-        server, shard, _ = self._route(shard)
+        server, shard, _ = await self._route(shard)
         return await server.cache.reveal(shard, retention_ms, limit, backoff)
 
     async def redelay(self, shard: Shard, delay_ms: int) -> None:
-        server, shard, _ = self._route(shard)
+        server, shard, _ = await self._route(shard)
         await server.cache.redelay(shard, delay_ms)
 
     async def peek(self, shard: Shard, state: State, after: int | None, limit: int) -> Page:
-        server, shard, _ = self._route(shard)
+        server, shard, _ = await self._route(shard)
         return await server.cache.peek(shard, state, after, limit)
 
     async def browse(self, shard: Shard, state: State, after: int | None, limit: int) -> Page:
-        server, shard, _ = self._route(shard)
+        server, shard, _ = await self._route(shard)
         return await server.cache.browse(shard, state, after, limit)
 
     async def lookup(self, shard: Shard, addresses: Sequence[int]) -> list[Entry | None]:
-        server, shard, _ = self._route(shard)
+        server, shard, _ = await self._route(shard)
         return await server.cache.lookup(shard, addresses)
 
     async def counts(self, shard: Shard) -> Counts:
-        server, shard, _ = self._route(shard)
+        server, shard, _ = await self._route(shard)
         return await server.cache.counts(shard)
 
     async def drop(self, shard: Shard, *, keeps_pops: bool = False) -> None:
-        server, shard, _ = self._route(shard)
+        server, shard, _ = await self._route(shard)
         await server.cache.drop(shard, keeps_pops=keeps_pops)
 
     async def configure(self, shard: Shard, pool: Pool | None) -> bool:
-        server, shard, _ = self._route(shard)
+        server, shard, _ = await self._route(shard)
         return await server.cache.configure(shard, pool)
 
     async def reserve_keys(self, shard: Shard, claims: Sequence[KeyClaim]) -> list[int] | None:
-        server, shard, _ = self._route(shard)
+        server, shard, _ = await self._route(shard)
         return await server.cache.reserve_keys(shard, claims)
 
     async def record_sends(
@@ -187,29 +188,29 @@ class RoutedCache:
         return [b"".join(records) for records in zip(*answers, strict=True)]
 
     async def postpone(self, shard: Shard, ticket: Ticket, until_ms: int, is_counted: bool = True) -> Outcome:
-        server, shard, _ = self._route(shard)
+        server, shard, _ = await self._route(shard)
         return await server.cache.postpone(shard, ticket, until_ms, is_counted)
 
     async def list_backlogs(
         self, shard: Shard, selection: Selection, after: str | None, limit: int, is_zone: bool
     ) -> list[Backlog]:
-        server, shard, _ = self._route(shard)
+        server, shard, _ = await self._route(shard)
         return await server.cache.list_backlogs(shard, selection, after, limit, is_zone)
 
     async def scan_zones(
         self, shard: Shard, selection: Selection, states: Sequence[State], after: bytes, limit: int
     ) -> list[bytes]:
-        server, shard, _ = self._route(shard)
+        server, shard, _ = await self._route(shard)
         return await server.cache.scan_zones(shard, selection, states, after, limit)
 
     async def survey(self, shards: Sequence[Shard]) -> list[ShardSummary | None]:
-        by_server = self._split_by_server(shards)
+        by_server = await self._split_by_server(shards)
 
         async def survey_one(server: CacheServer, placed: dict[Shard, Shard]) -> dict[Shard, ShardSummary | None]:
             return dict(zip(placed, await server.cache.survey(list(placed.values())), strict=True))
 
         if shards and not by_server:
-            self._route(shards[0])  # raises the reason
+            self._router.route(shards[0])  # raises the reason
         parts = await _gather_reached(survey_one(*part) for part in by_server.items())
         found = {shard: summary for part in parts for shard, summary in part.items()}
         return [found.get(shard) for shard in shards]
@@ -244,12 +245,13 @@ class RoutedCache:
         times = await _gather_reached(server.cache.next_vesting_ms() for server in self._list_serving())
         return min((time for time in times if time is not None), default=None)
 
-    def _split_by_server(self, shards: Sequence[Shard]) -> dict[CacheServer, dict[Shard, Shard]]:
+    async def _split_by_server(self, shards: Sequence[Shard]) -> dict[CacheServer, dict[Shard, Shard]]:
         """Returns each server's shards, and what it calls them. Leaves out those that the router refuses."""
+        await self._router.wait_for_lease()
         by_server: dict[CacheServer, dict[Shard, Shard]] = {}
         for shard in shards:
             with contextlib.suppress(CacheUnavailable):
-                server, placed, _ = self._route(shard)
+                server, placed, _ = self._router.route(shard)
                 by_server.setdefault(server, {})[shard] = placed
         return by_server
 

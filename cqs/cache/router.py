@@ -8,7 +8,7 @@ use ("out"). It also renews the router's lease, the time for which the list may 
     while the node may not serve     it has not read the list, or stands by: `refusal`
     on another process               than the primary that the list names: `is_usable`
 
-A refusal is a CacheUnavailable, like any other failure of the cache.
+A refusal is a CacheUnavailable, like any other failure of the cache. Calls first wait some seconds for a late renewal.
 """
 
 import asyncio
@@ -60,6 +60,8 @@ class Router:
         self.is_store_failing = False
         """The lease can't be renewed. Standard shards are then served without it: their receives check the store."""
         self._until_s = float("inf")
+        self._wait_ends_s: float | None = None
+        """Until when calls wait for the lease that has run out; None if none has waited yet."""
         self._settled = self._pins = 0
         self._change_due_s = -math.inf
         self._sleepers: ShardWaiters | None = None
@@ -122,6 +124,12 @@ class Router:
             )
         return place
 
+    async def wait_for_place(self, shard: Shard) -> Place:
+        """Returns the shard's place as `route` does, after `wait_for_lease`."""
+        if self._now_s() >= self._until_s:
+            await self.wait_for_lease()
+        return self.route(shard)
+
     @contextlib.asynccontextmanager
     async def pin(self) -> AsyncIterator[None]:
         """Surrounds calls that must all reach one place. They wait for a change of the list that is due, and it for
@@ -178,11 +186,22 @@ class Router:
         """Extends the lease on the list: no other node takes this one for dead before `until_s`, by the monotonic
         clock."""
         self._until_s, self.is_store_failing = until_s, False
+        if self.is_leased:
+            self._wait_ends_s = None
 
     async def wait_for_lease(self) -> None:
-        """Waits up to RENEWAL_S_MAX for a lease that has run out to be renewed."""
-        until_s = self._now_s() + RENEWAL_S_MAX
-        while not (self.is_leased or self.is_store_failing) and self._now_s() < until_s:
+        """Waits for a lease that has run out to be renewed. All waits end RENEWAL_S_MAX after the first one began.
+        Calls that were refused at once would go to the store, and so keep it slow:
+
+            slow store ──► late heartbeat ──► calls are refused ──► shards are dirty ──► receives read the store
+                ▲                                                                                   │
+                └───────────────────────────────────────────────────────────────────────────────────┘
+        """
+        while not (self.is_leased or self.is_store_failing or self.refusal):
+            if self._wait_ends_s is None:
+                self._wait_ends_s = self._now_s() + RENEWAL_S_MAX
+            if self._now_s() >= self._wait_ends_s:
+                return
             await self._clock.sleep(_RENEWAL_POLL_S)
 
     def settle(self, revision: int) -> None:

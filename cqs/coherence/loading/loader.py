@@ -111,7 +111,6 @@ class Loader(Mechanism):
         batches = _split(batches)
         while (batch := await self._read_batch(load, batches)) is not None:
             report_progress()
-            await self.cluster.wait_for_server_list()
             newest = self.registry.get_newest(queue)
             entries = [to_entry(newest, stored, load.now_ms) for stored in batch.messages]
             window = await self.windows.read(queue) if entries else None
@@ -125,7 +124,6 @@ class Loader(Mechanism):
             if left or load.passed + load.expired >= PASSED_MAX:
                 break
         load.rest = load.build_rest(start)
-        await self.cluster.wait_for_server_list()
         if not (load.token and await self.cache.fill(shard, load.token, [], is_last=True, rest=load.rest)):
             return False
         self.waiters.wake_all(queue.uid)
@@ -201,7 +199,6 @@ class Loader(Mechanism):
         reading = asyncio.ensure_future(_read_next(batches))
         try:
             while not (await asyncio.wait((reading,), timeout=RENEW_S))[0]:
-                await self.cluster.wait_for_server_list()
                 if not await self.cache.fill(shard_of(load.queue), load.token, [], is_last=False):
                     load.token = 0
                     return None

@@ -35,7 +35,6 @@ class LateReceives(Mechanism):
         StoreUnavailable, OutcomeUnknown, after giving all back."""
         if not any(self._is_half_used(one, began_s) for one in leased):
             return leased
-        await self.cluster.wait_for_server_list()
         kept, renewed, ending = list[Received](), list[Received](), list[Received]()
         for one in leased:
             if not self._is_half_used(one, began_s):

@@ -6,9 +6,11 @@ from unittest import mock
 import pytest
 
 from cqs.cache.interface import Residency
+from cqs.cache.router import RENEWAL_S_MAX
 from cqs.coherence.recovery.fallback import CACHE_POLL_S
 from cqs.errors import CacheUnavailable, StoreUnavailable
 from cqs.model.sharding.shard import shard_of
+from cqs.service.delete import delete
 from tests.support.cluster import Town, two_nodes
 from tests.support.engine import PATIENCE_S, before_scans, make_bench
 from tests.support.waiting import yield_a_while, yield_until
@@ -232,3 +234,42 @@ async def test_a_fill_keeps_what_it_has_read_while_it_waits_for_a_heartbeat_that
 
     assert a.engine.cluster.router.is_leased
     assert (await a.engine.cache.state(shard_of(queue))).residency is Residency.READY
+
+
+@pytest.mark.parametrize("step", ["append", "delete"])
+async def test_a_late_heartbeat_delays_calls_and_leaves_the_cache_trusted(step, monkeypatch):
+    town = Town("x", "y")
+    a = await town.node("a")
+    queue = await a.create("orders")
+    await town.beat()
+    write = getattr(town.store, step)
+
+    def write_slowly(*arguments, **options):
+        town.clock.advance_ms(4_500)
+        return write(*arguments, **options)
+
+    monkeypatch.setattr(town.store, step, write_slowly)
+    monkeypatch.setattr(a.engine.clock, "sleep", lambda _: town.beat())
+
+    await a.send(queue, "one")
+    town.clock.advance_ms(4_500)
+    (delivery,) = await a.receive(queue)
+    await delete(a.engine, queue, delivery.handle)
+
+    assert (a.engine.coherence.count_dirty(), a.engine.coherence.count_marked()) == (0, 0)
+
+
+async def test_calls_wait_only_once_for_a_heartbeat_that_does_not_come():
+    town = Town("x", "y")
+    a = await town.node("a")
+    shard = shard_of(await a.create("orders"))
+
+    for _ in range(2):
+        await town.beat()
+        town.clock.advance_ms(4_500)
+        began_s = town.clock.monotonic_s()
+        for _ in range(3):
+            with pytest.raises(CacheUnavailable):
+                await a.engine.cache.state(shard)
+
+        assert town.clock.monotonic_s() - began_s == pytest.approx(RENEWAL_S_MAX, abs=0.1)
