@@ -142,5 +142,6 @@ def decode(records: bytes) -> list[Copy] | None:
     )
     last: dict[int, Copy] = {}
     for one in found:
-        last[one.address] = msgspec.structs.replace(one, took_ms=one.took_ms or last.get(one.address, one).took_ms)
+        took_ms = one.took_ms or last.get(one.address, one).took_ms
+        last[one.address] = one if took_ms == one.took_ms else msgspec.structs.replace(one, took_ms=took_ms)
     return list(last.values()) if len(found) < RECORDS_MAX else None
