@@ -43,6 +43,9 @@ of Cassandra when many shards are filled. Heartbeats would then wait behind them
 SCAN_PAGE = 1_000
 PARTITION_PAGE_MIN, PARTITION_PAGE_MAX = 32, 128
 LOOKUP_MAX = cql.CLUSTERING_KEYS_MAX
+DENSE_TOMBSTONES, DENSE_PROBE_MAX = 100, 5
+"""A background probe that passes 100 tombstones of each partition asks for 5 partitions at a time. Cassandra reads each
+partition in a thread of its own, and 20 busy threads delay all other requests, heartbeats too."""
 QUICK_S = 0.25
 TOMBSTONES_MIN, TOMBSTONES_PER_MESSAGE = 30, 4
 """Gaps between messages pay if they skip 30 tombstones, and 4 more for each message that must then be looked up."""
@@ -117,10 +120,13 @@ class Reader:
                 rows = await self.session.read(cql.OCCUPIED_PARTITIONS, (storage_id, part, low, high), self.profile)
             except TooMuchToRead:
                 return dict.fromkeys(part, low)
+            report_progress()
             return {partition: at for partition, at, _ in rows}
 
-        found = await asyncio.gather(*map(find, cql.split_keys(partitions, cql.PARTITION_KEYS_MAX)))
-        report_progress()
+        if is_low_priority() and await self.tombstones.find_end(storage_id, low, DENSE_TOMBSTONES) < high:
+            found = [await find(part) for part in cql.split_keys(partitions, DENSE_PROBE_MAX)]
+        else:
+            found = await asyncio.gather(*map(find, cql.split_keys(partitions, cql.PARTITION_KEYS_MAX)))
         return {partition: at for part in found for partition, at in part.items()}
 
 

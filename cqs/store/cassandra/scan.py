@@ -27,7 +27,7 @@ from cqs.model import ids
 from cqs.model.queue import Queue
 from cqs.store.cassandra.addresses import END_AT, at_of_ms
 from cqs.store.cassandra.chores import Chores
-from cqs.store.cassandra.deep_scan import DeepScans
+from cqs.store.cassandra.deep_scan import DeepScans, Plan
 from cqs.store.cassandra.gaps import Gaps
 from cqs.store.cassandra.known_gaps import KnownGaps
 from cqs.store.cassandra.late_arrivals import LATE_MS, QUEUES_MAX, TRAIL_MS, LateArrivals
@@ -144,20 +144,29 @@ class Scanner:
 
     async def scan_deep(self, queue: Queue, end: int, *, is_incremental: bool = False) -> AsyncIterator[list[Stored]]:
         """Yields the messages that deep_scan.py plans to read. The other scans then get its gaps: in addition to their
-        own, or in their place if those hide a message."""
+        own, or in their place if those hide a message. A scan that fails keeps the gaps that it has found. If it began
+        anew, it would have more to read each time, and on a busy store it would never end."""
         plan, late = await self.deep.plan(queue, is_incremental=is_incremental), await self.late.read(queue.storage_id)
         if plan.is_busy:
             with suppress(OutcomeUnknown):
                 await self.known.adopt_survivors(queue)
         learner = Learner(plan.gaps, at_of_ms(plan.gaps.stamp_ms - TRAIL_MS))
         known, announced, is_hiding = None, set(late), False
-        async for page in (await self._open(queue, plan.skipped, late, 0, end, [learner])).read(0, end):
-            known = known or await self.known.load(queue)
-            found = [one.address for one in page if one.address not in announced]
-            is_hiding = is_hiding or await self._is_any_hidden(queue, found, (known, plan.last))
-            yield page
+        try:
+            async for page in (await self._open(queue, plan.skipped, late, 0, end, [learner])).read(0, end):
+                known = known or await self.known.load(queue)
+                found = [one.address for one in page if one.address not in announced]
+                is_hiding = is_hiding or await self._is_any_hidden(queue, found, (known, plan.last))
+                yield page
+        except StoreUnavailable:
+            await self._keep_gaps(queue, plan, 0, is_hiding=is_hiding)
+            raise
+        await self._keep_gaps(queue, plan, ids.key_of(end), is_hiding=is_hiding)
+
+    async def _keep_gaps(self, queue: Queue, plan: Plan, end_at: int, *, is_hiding: bool) -> None:
+        """Passes on the gaps of a deep scan that has yielded all messages below `end_at`. Never raises."""
         with suppress(StoreUnavailable, OutcomeUnknown):  # The next scans would only read more, or try again.
-            await self.deep.finish(queue, plan, ids.key_of(end))
+            await self.deep.finish(queue, plan, end_at)
             if is_hiding:
                 await self.known.replace(queue, plan.gaps)
             elif plan.is_busy:

@@ -4,7 +4,7 @@ import asyncio
 import random
 from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from itertools import accumulate
 from typing import Any
 from unittest.mock import patch
@@ -18,7 +18,7 @@ from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.addresses import at_of_ms, join_address
 from cqs.store.cassandra.driver.connect import PLAIN
 from cqs.store.cassandra.leases import Leases
-from cqs.store.cassandra.merge import SCAN_AT_ONCE
+from cqs.store.cassandra.merge import DENSE_PROBE_MAX, SCAN_AT_ONCE
 from cqs.store.cassandra.range_read import RangeRead
 from cqs.store.cassandra.revisits import FULL_MINUTES, MINUTE_MS
 from cqs.store.cassandra.scan import PAGE_S, QUIET_MESSAGES, RECENT_S
@@ -235,6 +235,52 @@ async def test_a_deep_scan_that_fails_leaves_its_range_to_the_next() -> None:
         await deep_scan()
 
     assert await deep_scan() == addresses(messages)
+
+
+class BusyCassandra(Cassandra):
+    """Has deleted ten messages a second in each row for the last hour, and answers a limited number of probes."""
+
+    def __init__(self, messages, clock):
+        super().__init__(messages)
+        self.samples = [at_of_ms(ms) for ms in range(clock.now_ms() - 60 * MINUTE_MS, clock.now_ms(), 1_000)]
+        self.probes_left, self.sizes = 1_000_000, set()
+
+    async def read(self, statement, values, profile=PLAIN):
+        if statement is cql.READ_SAMPLES:
+            return [(at,) for at in self.samples if at > values[1]][: values[2]]
+        if statement is cql.OCCUPIED_PARTITIONS:
+            self.sizes.add(len(values[1]))
+            self.probes_left -= 1
+            if self.probes_left < 0:
+                raise StoreUnavailable("no turn in time")
+        return await super().read(statement, values, profile)
+
+
+async def test_deep_scans_that_keep_failing_go_on_from_each_other_and_miss_nothing():
+    clock, outcomes = ManualClock(), []
+    messages = {3: [clock.now_ms() - 50 * MINUTE_MS], 4: [clock.now_ms() - 10 * MINUTE_MS]}
+    cassandra = BusyCassandra(messages, clock)
+    scan = scanner(cassandra, clock, is_deep=True)
+
+    for attempt in range(10):
+        cassandra.probes_left = 200
+        with suppress(StoreUnavailable):
+            outcomes.append((attempt, await scan()))
+        clock.advance_ms(MINUTE_MS)
+
+    assert outcomes and outcomes[0][0] > 0
+    assert all(found == addresses(messages) for _, found in outcomes)
+
+
+@pytest.mark.parametrize(("is_urgent", "size"), [(False, DENSE_PROBE_MAX), (True, cql.PARTITION_KEYS_MAX)])
+async def test_background_work_passes_the_tombstones_of_few_rows_at_a_time(is_urgent, size):
+    clock = ManualClock()
+    cassandra = BusyCassandra({}, clock)
+
+    with track(Run(Failures(), Work("sweep", "", is_urgent))):
+        assert await scanned(cassandra, clock, is_deep=True) == []
+
+    assert min(cassandra.sizes) == size
 
 
 async def test_rows_of_any_length_are_merged_in_address_order() -> None:
