@@ -26,7 +26,7 @@ from tests.contract.redis.world import FIFO, SHARD, admin_of, bench_on, cache_on
 from tests.support.redis_server import RedisProcess, server_at
 
 REDIS_KEYS = HERE / "redis_keys"
-KEY = bytes(range(16))
+KEY, ABANDONED_KEY = bytes(range(16)), bytes(range(16, 32))
 _LIFE_MS = 3_600_000
 _INCARNATION = "INCARNATION"
 """Stands for the server's incarnation. A shard of another one would count as absent."""
@@ -59,6 +59,13 @@ async def _write_retries(bench: CacheBench) -> None:
     await bench.take(2, invocations=attempt(1))
 
 
+async def _write_abandoned(bench: CacheBench) -> None:
+    """Leaves a send whose two attempts both ended with an unknown outcome."""
+    for number in (1, 2):
+        send = build_send(bench, 4 + number, Invocation(ABANDONED_KEY, number))
+        await bench.cache.record_sends(SHARD, sends.encode(SHARD, [send], Stage.UNCERTAIN, 6_000), True)
+
+
 async def _write_partial(bench: CacheBench) -> None:
     """Leaves 1 to 4 in the window and 5 in the overflow. A top-up has loaded 4, whose put is still to come."""
     await bench.open()
@@ -85,6 +92,7 @@ async def main(name: str) -> None:
         async with cache_on(server := server_at(process), clock := ManualClock()) as cache:
             of_server = set(admin.keys())
             await _write_retries(bench_on(cache, clock, SHARD))
+            await _write_abandoned(bench_on(cache, clock, SHARD))
             await _write_partial(bench_on(cache, clock, FIFO))
             commands = [_read_command(admin, key) for key in sorted(set(admin.keys()) - of_server)]
             lines = ",\n".join(json.dumps([word.decode("latin-1") for word in command]) for command in commands)
