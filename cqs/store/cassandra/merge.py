@@ -15,7 +15,7 @@ import asyncio
 import math
 from bisect import bisect_left
 from collections import deque
-from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import islice, takewhile
@@ -43,9 +43,8 @@ of Cassandra when many shards are filled. Heartbeats would then wait behind them
 SCAN_PAGE = 1_000
 PARTITION_PAGE_MIN, PARTITION_PAGE_MAX = 32, 128
 LOOKUP_MAX = cql.CLUSTERING_KEYS_MAX
-DENSE_TOMBSTONES, DENSE_PROBE_MAX = 100, 5
-"""A background probe that passes 100 tombstones of each partition asks for 5 partitions at a time. Cassandra reads each
-partition in a thread of its own, and 20 busy threads delay all other requests, heartbeats too."""
+DENSE_TOMBSTONES = 100
+"""A range is dense if it has this many tombstones in each partition."""
 QUICK_S = 0.25
 TOMBSTONES_MIN, TOMBSTONES_PER_MESSAGE = 30, 4
 """Gaps between messages pay if they skip 30 tombstones, and 4 more for each message that must then be looked up."""
@@ -124,10 +123,17 @@ class Reader:
             return {partition: at for partition, at, _ in rows}
 
         if is_low_priority() and await self.tombstones.find_end(storage_id, low, DENSE_TOMBSTONES) < high:
-            found = [await find(part) for part in cql.split_keys(partitions, DENSE_PROBE_MAX)]
+            found = [await find(part) for part in self._split_by_window(partitions)]
         else:
             found = await asyncio.gather(*map(find, cql.split_keys(partitions, cql.PARTITION_KEYS_MAX)))
         return {partition: at for part in found for partition, at in part.items()}
+
+    def _split_by_window(self, partitions: Sequence[int]) -> Iterator[list[int]]:
+        """Yields the partitions of each background probe of a dense range, no more than a read's share of the window.
+        Cassandra reads each partition in a thread of its own, and many busy threads delay even the heartbeats."""
+        left = iter(partitions)
+        while part := list(islice(left, min(cql.PARTITION_KEYS_MAX, self.session.scheduler.window.read_share))):
+            yield part
 
 
 class Merge:

@@ -18,7 +18,7 @@ from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.addresses import at_of_ms, join_address
 from cqs.store.cassandra.driver.connect import PLAIN
 from cqs.store.cassandra.leases import Leases
-from cqs.store.cassandra.merge import DENSE_PROBE_MAX, SCAN_AT_ONCE
+from cqs.store.cassandra.merge import SCAN_AT_ONCE
 from cqs.store.cassandra.range_read import RangeRead
 from cqs.store.cassandra.revisits import FULL_MINUTES, MINUTE_MS
 from cqs.store.cassandra.scan import PAGE_S, QUIET_MESSAGES, RECENT_S
@@ -272,10 +272,15 @@ async def test_deep_scans_that_keep_failing_go_on_from_each_other_and_miss_nothi
     assert all(found == addresses(messages) for _, found in outcomes)
 
 
-@pytest.mark.parametrize(("is_urgent", "size"), [(False, DENSE_PROBE_MAX), (True, cql.PARTITION_KEYS_MAX)])
-async def test_background_work_passes_the_tombstones_of_few_rows_at_a_time(is_urgent, size):
+@pytest.mark.parametrize(
+    ("is_urgent", "is_dense", "window", "size"),
+    [(False, True, 2.5, 1), (False, True, 20, 5), (False, True, 128, 20), (False, False, 20, 20), (True, True, 20, 20)],
+)
+async def test_background_probes_of_many_tombstones_shrink_with_the_window(is_urgent, is_dense, window, size):
     clock = ManualClock()
     cassandra = BusyCassandra({}, clock)
+    cassandra.scheduler.window.size = window
+    cassandra.samples *= is_dense
 
     with track(Run(Failures(), Work("sweep", "", is_urgent))):
         assert await scanned(cassandra, clock, is_deep=True) == []
