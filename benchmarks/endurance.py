@@ -79,8 +79,7 @@ def main() -> int:
         if not options.audit_only:
             prepare_folder(folder, options.messages)
             cluster = build_cluster(folder, options.cassandra_nodes, not options.no_retry_dedup)
-            ledger = run_load(cluster, folder, options.messages, options.kills, options.remove)
-            (folder / "ledger.json").write_text(json.dumps(ledger | {"retry_dedup": not options.no_retry_dedup}))
+            run_load(cluster, folder, options.messages, options.kills, options.remove, not options.no_retry_dedup)
         row = to_row(json.loads((folder / "ledger.json").read_text()), *run_audit(folder))
     except (RunFailed, ApiFailed, CassandraFailed, CqsError, OSError) as error:
         _log(str(error))
@@ -112,17 +111,18 @@ def build_cluster(folder: Path, cassandra_nodes: int, is_retry_dedup_on: bool) -
     return cluster
 
 
-def run_load(cluster: Cluster, folder: Path, messages: int, kills: int, removals: int) -> dict[str, Any]:
-    """Starts the cluster, loads it and stops it. Returns the clients' ledger, and leaves Cassandra's logs in the
-    folder."""
+def run_load(cluster: Cluster, folder: Path, messages: int, kills: int, removals: int, is_retry_dedup_on: bool) -> None:
+    """Starts the cluster, loads it and stops it. Leaves the clients' ledger and Cassandra's logs in the folder, also if
+    no census follows the load."""
     with cluster:
         try:
             ledger = _drive(cluster, messages, plan_kills(cluster, kills), removals)
+            ledger |= {"cassandra_nodes": len(cluster.ring.nodes), "retry_dedup": is_retry_dedup_on}
+            (folder / "ledger.json").write_text(json.dumps(ledger))
             _wait_for_census(folder)
         finally:
             for number, node in enumerate(cluster.ring.nodes, 1):
                 (folder / f"cassandra-{number}.log").write_text(node.read_log())
-    return ledger | {"cassandra_nodes": len(cluster.ring.nodes)}
 
 
 def plan_kills(cluster: Cluster, kills: int) -> list[tuple[int, Server]]:
@@ -205,7 +205,7 @@ def _wait_for_census(folder: Path) -> None:
     ended_s = time.time()
     while losses.read_counted_ms(folder.glob("*/journal")) < (ended_s - DRAIN_S) * 1_000:
         if time.time() > ended_s + WAIT_S_MAX:
-            raise RunFailed(f"The nodes took no census within {WAIT_S_MAX} s.")
+            raise RunFailed(f"The nodes took no census within {WAIT_S_MAX} s. To audit without one, use --audit-only.")
         time.sleep(1)
 
 
