@@ -25,6 +25,7 @@ from typing import NamedTuple
 from cqs.model import ids
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.addresses import Range, join_address
+from cqs.store.cassandra.driver.congestion import WINDOW_MIN
 from cqs.store.cassandra.driver.connect import PLAIN
 from cqs.store.cassandra.driver.errors import TooMuchToRead
 from cqs.store.cassandra.driver.session import Session
@@ -43,8 +44,6 @@ of Cassandra when many shards are filled. Heartbeats would then wait behind them
 SCAN_PAGE = 1_000
 PARTITION_PAGE_MIN, PARTITION_PAGE_MAX = 32, 128
 LOOKUP_MAX = cql.CLUSTERING_KEYS_MAX
-DENSE_TOMBSTONES = 100
-"""A range is dense if it has this many tombstones in each partition."""
 QUICK_S = 0.25
 TOMBSTONES_MIN, TOMBSTONES_PER_MESSAGE = 30, 4
 """Gaps between messages pay if they skip 30 tombstones, and 4 more for each message that must then be looked up."""
@@ -110,9 +109,11 @@ class Reader:
         """
         return self._other_reads if is_low_priority() else self._urgent_reads
 
-    async def find_firsts(self, storage_id: int, partitions: Sequence[int], low: int, high: int) -> dict[int, int]:
-        """Returns, for each partition that may hold messages in the range, an `at` that none of those is below. Raises
-        StoreUnavailable."""
+    async def find_firsts(
+        self, storage_id: int, partitions: Sequence[int], low: int, high: int, *, is_dense: bool = False
+    ) -> dict[int, int]:
+        """Returns, for each partition that may hold messages in the range, an `at` that none of those is below. A dense
+        range has as many tombstones as one read may pass. Raises StoreUnavailable."""
 
         async def find(part: list[int]) -> dict[int, int]:
             try:
@@ -122,17 +123,18 @@ class Reader:
             report_progress()
             return {partition: at for partition, at, _ in rows}
 
-        if is_low_priority() and await self.tombstones.find_end(storage_id, low, DENSE_TOMBSTONES) < high:
+        if is_dense and is_low_priority():
             found = [await find(part) for part in self._split_by_window(partitions)]
         else:
             found = await asyncio.gather(*map(find, cql.split_keys(partitions, cql.PARTITION_KEYS_MAX)))
         return {partition: at for part in found for partition, at in part.items()}
 
     def _split_by_window(self, partitions: Sequence[int]) -> Iterator[list[int]]:
-        """Yields the partitions of each background probe of a dense range, no more than a read's share of the window.
-        Cassandra reads each partition in a thread of its own, and many busy threads delay even the heartbeats."""
-        left = iter(partitions)
-        while part := list(islice(left, min(cql.PARTITION_KEYS_MAX, self.session.scheduler.window.read_share))):
+        """Yields the partitions of each background probe of a dense range, and few of them while Cassandra is late.
+        It reads each partition in a thread of its own, and many busy threads delay even the heartbeats. If the probes
+        were always small, the sweep would not keep up with a full load."""
+        left, window = iter(partitions), self.session.scheduler.window
+        while part := list(islice(left, int(window.size) if window.size < WINDOW_MIN else cql.PARTITION_KEYS_MAX)):
             yield part
 
 
@@ -193,9 +195,9 @@ class Merge:
 
     async def _probe(self, cursors: list[_Cursor]) -> None:
         """Moves cursors that stand at the same range to their first messages, or as far as one read may go."""
-        (low, high), partitions = cursors[0].ranges[0], [one.partition for one in cursors]
-        high = min(high, await self._find_end(low))
-        firsts = await self._reader.find_firsts(self._storage_id, partitions, low, high)
+        (low, end_at), partitions = cursors[0].ranges[0], [one.partition for one in cursors]
+        high = min(end_at, await self._find_end(low))
+        firsts = await self._reader.find_firsts(self._storage_id, partitions, low, high, is_dense=high < end_at)
         await self._learn([one for one in partitions if one not in firsts], low, high, is_probe=True)
         for cursor in cursors:
             cursor.skip_to(firsts.get(cursor.partition, high))

@@ -274,13 +274,15 @@ async def test_deep_scans_that_keep_failing_go_on_from_each_other_and_miss_nothi
 
 @pytest.mark.parametrize(
     ("is_urgent", "is_dense", "window", "size"),
-    [(False, True, 2.5, 1), (False, True, 20, 5), (False, True, 128, 20), (False, False, 20, 20), (True, True, 20, 20)],
+    [(False, True, 2.5, 2), (False, True, 8, 20), (False, False, 2.5, 20), (True, True, 2.5, 20)],
 )
-async def test_background_probes_of_many_tombstones_shrink_with_the_window(is_urgent, is_dense, window, size):
+async def test_background_probes_of_many_tombstones_are_small_while_cassandra_is_late(
+    is_urgent, is_dense, window, size
+):
     clock = ManualClock()
     cassandra = BusyCassandra({}, clock)
     cassandra.scheduler.window.size = window
-    cassandra.samples *= is_dense
+    cassandra.samples = cassandra.samples if is_dense else cassandra.samples[-30:]
 
     with track(Run(Failures(), Work("sweep", "", is_urgent))):
         assert await scanned(cassandra, clock, is_deep=True) == []

@@ -42,11 +42,6 @@ class CongestionWindow:
         self._lowest: dict[Hashable, float] = {}
         self._lowest_of_period: dict[Hashable, float] = {}
 
-    @property
-    def read_share(self) -> int:
-        """The most that one read takes of the window. That is a quarter, or receives would all wait behind one scan."""
-        return max(1, int(self.size) // 4)
-
     def observe(self, route: Hashable, began_s: float, ended_s: float, *, has_failed: bool = False) -> None:
         """Records the latency of a request, which is compared only with those of the same `route`. One that has failed
         may be slow, but never sets the lowest latency."""

@@ -206,8 +206,9 @@ class Session(ClusterConnection):
             raise StoreUnavailable(f"Cassandra at {self._place} is behind: a request got no turn in time.") from error
 
     def _weigh(self, partitions: int) -> int:
-        """Returns how much of the window a read takes. Each partition takes one of Cassandra's threads."""
-        return max(1, min(partitions, self.scheduler.window.read_share))
+        """Returns how much of the window a read takes. Each partition takes one of Cassandra's threads. But a read gets
+        a quarter at most, and its queue half, or the receives would all wait behind one scan."""
+        return max(1, min(partitions, int(self.scheduler.window.size) // 4))
 
     async def _ask_time(self, host: Any) -> float:
         statement = statements.READ_NOW
