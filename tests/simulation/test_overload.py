@@ -44,6 +44,11 @@ def check_each_receive(monkeypatch):
     monkeypatch.setattr(DirtyMarks, "is_outdated", lambda _: False)
 
 
+def refuse_calls_at_once(monkeypatch):
+    """No call to the cache waits for a late heartbeat."""
+    monkeypatch.setattr("cqs.cache.router.RENEWAL_S_MAX", 0)
+
+
 def list_rules(outcome):
     return [violation.rule for violation in outcome.violations]
 
@@ -80,10 +85,10 @@ def test_a_seed_gives_the_same_overload_every_time():
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("plants", [[cut_batches_by_the_clock], [cut_batches_by_the_clock, check_each_receive]])
-def test_batches_that_do_not_grow_collapse(plants, monkeypatch):
-    for plant in plants:
-        plant(monkeypatch)
+@pytest.mark.parametrize("plant", [refuse_calls_at_once, check_each_receive])
+def test_batches_that_do_not_grow_collapse_if_one_more_guard_is_missing(plant, monkeypatch):
+    cut_batches_by_the_clock(monkeypatch)
+    plant(monkeypatch)
 
     assert COLLAPSE in list_rules(simulate_overload(0))
 
