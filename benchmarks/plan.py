@@ -60,8 +60,8 @@ TRIALS = {
     "journal-sqlite": ("--starts", "1", "--rounds", "2"),
 }
 """Further arguments that make a run of the page too short to measure, but show whether it works."""
-LIMIT_S = 1_500
-"""A run of the page that takes longer hangs."""
+LIMIT_S = 3_600
+"""A run of the page that takes longer hangs. The longest, `paper`, can take half an hour on two cores."""
 _UNFINISHED = downloads.ROOT / "build" / "benchmarks"
 
 
