@@ -85,8 +85,10 @@ receive and delete without a pause, under four loads:
 {cluster_cost}
 
 The second run finds the highest rate at which the backlog does not grow. Single messages are sent to ten queues on a
-fixed schedule, and 40 consumers receive and delete up to ten messages at once. The rate can vary by a quarter between
-runs. The cluster's guide uses these figures to [size a cluster](../guides/cluster.md#size).
+fixed schedule, and 40 consumers receive and delete up to ten messages at once. The search counts a rate as too high if
+less than 97 % of the offered messages are delivered in one trial of a few seconds, so a short stall lowers the result.
+The rate can vary by a quarter between runs on one machine, and by a factor of two or more between virtual machines with
+the same kind of processor. The cluster's guide uses these figures to [size a cluster](../guides/cluster.md#size).
 
 {sustained_rate}
 
