@@ -6,6 +6,7 @@ that was left:
 
     the cache has counted every shard ──► room = limit - count
     it is down, filling or outdated ────► room = limit - last count - nodes * what this node has admitted since
+    and there is no recent count ───────► the send waits for one, and must be repeated if that takes too long
 
 Dead letters, archived messages and the copies of a publish do not ask, since nobody would send them again.
 """
@@ -16,7 +17,7 @@ from contextlib import suppress
 import structlog
 
 from cqs.cache.interface import ShardSummary
-from cqs.errors import CacheUnavailable, QueueFull, StoreUnavailable
+from cqs.errors import CacheUnavailable, QueueFull, StoreBehind, StoreUnavailable
 from cqs.model.queue import Queue
 from cqs.model.sharding.shard import shard_of
 from cqs.service import counts
@@ -25,7 +26,11 @@ from cqs.service.length.tally import Tally
 from cqs.util.failures import Work, report_progress
 
 SCAN_WAIT_S = 1.0
-"""How long after its beginning sends wait for a count in the store. Then they go by what is known so far."""
+"""How long after its beginning sends wait for a count in the store. Then they go by the last count."""
+FIRST_WAIT_S = 5.0
+"""How long a send waits for a count in the store if there is none to go by, as after a restart."""
+TRUSTED_S = 60.0
+"""For how long after the next count was due sends may go by the last one. Other nodes may have filled the queue."""
 REST_S_MIN, REST_PER_SCAN = 1.0, 10
 """After a count in the store, the next one waits REST_PER_SCAN times as long as it took, and at least REST_S_MIN."""
 LOG_S = 60
@@ -35,24 +40,17 @@ _log = structlog.get_logger("cqs.flow")
 
 async def admit(engine: Engine, queue: Queue, wanted: int) -> int:
     """Returns how many of `wanted` new messages the queue takes. The caller stores these, and calls `refuse` for the
-    others. Never raises."""
+    others. Raises StoreBehind if the queue has not been counted yet, which a repeated call may find otherwise."""
     if queue.flow is None or (messages_max := queue.flow.messages_max) is None:
         return wanted
     tally, nodes = engine.tallies[queue], len(engine.cluster.membership.nodes)
     key = "length", queue.storage_id, queue.version
     (held, uncounted), _ = await engine.coalescer.call(key, [queue], lambda _: _count_cached(engine, queue))
     if uncounted:
-        is_share_used = tally.admitted > 0 and tally.compute_room(messages_max, nodes) < wanted
-        is_due = is_share_used or engine.clock.monotonic_s() >= tally.rests_until_s
-        if is_due and (tally.scan is None or tally.scan.done()):
-            tally.began_s, tally.is_cached = engine.clock.monotonic_s(), False
-            work = _scan(engine, queue, tally, held, uncounted, messages_max)
-            tally.scan = engine.background.start(_WORK, f"count {queue.name}", work)
-        left_s = tally.began_s + SCAN_WAIT_S - engine.clock.monotonic_s()
-        if tally.scan is not None and not tally.scan.done() and left_s > 0:
-            await asyncio.wait([tally.scan], timeout=left_s)
+        await _count_stored(engine, queue, tally, held, uncounted, messages_max, wanted)
     else:
-        tally.counted, tally.admitted, tally.is_cached = held, 0, True
+        tally.record(held, 0, engine.clock.monotonic_s())
+        tally.is_cached = True
     granted = min(wanted, tally.compute_room(messages_max, nodes))
     tally.admitted += granted
     return granted
@@ -91,6 +89,26 @@ def _is_current(engine: Engine, queue: Queue, summary: ShardSummary) -> bool:
     return summary.is_counted and is_at_home and not engine.coherence.is_outdated(shard)
 
 
+async def _count_stored(
+    engine: Engine, queue: Queue, tally: Tally, held: int, shards: list[Queue], messages_max: int, wanted: int
+) -> None:
+    """Starts `_scan` if that is due, and waits for it a while. Raises StoreBehind unless the tally is then decisive."""
+    now_s, nodes = engine.clock.monotonic_s(), len(engine.cluster.membership.nodes)
+    if tally.scan is None or tally.scan.done():
+        if now_s > max(tally.counted_s, tally.rests_until_s) + TRUSTED_S:
+            tally.counted, tally.is_whole = 0, False
+        is_share_used = tally.admitted > 0 and tally.compute_room(messages_max, nodes) < wanted
+        if is_share_used or now_s >= tally.rests_until_s or not tally.is_decisive(messages_max):
+            tally.began_s, tally.is_cached = now_s, False
+            work = _scan(engine, queue, tally, held, shards, messages_max)
+            tally.scan = engine.background.start(_WORK, f"count {queue.name}", work)
+    left_s = tally.began_s + SCAN_WAIT_S - now_s if tally.is_decisive(messages_max) else FIRST_WAIT_S
+    if tally.scan is not None and not tally.scan.done() and left_s > 0:
+        await asyncio.wait([tally.scan], timeout=left_s)
+    if not tally.is_decisive(messages_max):
+        raise StoreBehind(f"The messages of {queue.name} are still being counted for its length limit. Try again.")
+
+
 async def _scan(engine: Engine, queue: Queue, tally: Tally, held: int, shards: list[Queue], messages_max: int) -> None:
     """Counts these shards in the store, up to the limit, and enters them into the tally with the `held` messages of the
     other shards. It gives up if the store fails, or once the cache has counted the queue again."""
@@ -98,7 +116,7 @@ async def _scan(engine: Engine, queue: Queue, tally: Tally, held: int, shards: l
     await counts.fill(engine, [queue], waits_ms=())
     with suppress(StoreUnavailable):
         for shard in shards:
-            async for page in engine.store.scan(shard):
+            async for page in engine.store.scan(shard, has_leases=False):
                 if tally.is_cached:
                     return
                 held += sum(one.sent_ms > oldest_ms for one in page)
@@ -107,6 +125,6 @@ async def _scan(engine: Engine, queue: Queue, tally: Tally, held: int, shards: l
                     break
                 report_progress()
         if not tally.is_cached:
-            tally.counted, tally.admitted = held, tally.admitted - admitted
+            tally.record(held, tally.admitted - admitted, engine.clock.monotonic_s(), is_whole=held < messages_max)
     now_s = engine.clock.monotonic_s()
     tally.rests_until_s = now_s + max(REST_S_MIN, REST_PER_SCAN * (now_s - tally.began_s))

@@ -18,6 +18,9 @@ class Tally:
 
     counted: int = 0
     admitted: int = 0
+    is_whole: bool = False
+    """Whether `counted` is a recent count of all messages. Otherwise the queue may hold any number more."""
+    counted_s: float = -math.inf
     is_cached: bool = False
     """Whether the cache has counted the queue since `scan` began."""
     scan: asyncio.Task[None] | None = None
@@ -29,6 +32,14 @@ class Tally:
     def compute_room(self, messages_max: int, nodes: int) -> int:
         """Returns how many more messages fit, if every node has admitted as many as this one."""
         return max(0, messages_max - self.counted - nodes * self.admitted)
+
+    def is_decisive(self, messages_max: int) -> bool:
+        """Returns whether the count says if a message fits. An unfinished one can only show that none does."""
+        return self.is_whole or self.counted >= messages_max
+
+    def record(self, counted: int, admitted: int, now_s: float, *, is_whole: bool = True) -> None:
+        """Enters a count that has ended, with the admitted messages that it may have missed."""
+        self.counted, self.admitted, self.counted_s, self.is_whole = counted, admitted, now_s, is_whole
 
 
 class Tallies:
