@@ -37,7 +37,7 @@ def find_holds(
     delayed = sum(one.counts.delayed for one in known)
     holds: dict[Hold, bool] = {}
     if flow.rate:
-        used_us = max((one.paced_us for one in known), default=0)
+        used_us = max([pace.find_purge_slot_us(queue.purged_ms, now_ms), *(one.paced_us for one in known)])
         since_us = 1_000 * (now_ms - late_ms) - pace.compute_interval_us(flow.rate)
         holds[Hold.RATE] = ready > 0 and since_us < used_us <= 1_000 * (now_ms + 1_000)  # A clock may be set back.
     if flow.concurrency:

@@ -9,8 +9,10 @@ Each delivery uses a slot, and slots are one interval apart. The only state is t
 A receive is never exactly on time, so a slot stays usable for SLACK_US. An older slot is lost, so a pause saves nothing
 up. High rates have several slots within the slack, which one receive may use together. Their interval is a little
 longer to make up for that: any second has at most the rate, rounded up, plus one, with SLACK_US to spare for the way to
-the consumer. A shard that was filled anew does not know what was delivered before, so it has no slot for a second.
-`scripts/pace.lua` is the same for Redis.
+the consumer. `scripts/pace.lua` is the same for Redis.
+
+The last slot is not stored. A shard that is filled anew may have delivered a moment ago, so the end of its fill uses a
+slot, and no other follows for a second. A purge uses a slot too, since it begins a new shard.
 """
 
 from math import ceil
@@ -36,6 +38,11 @@ def find_slot_us(last_us: int, interval_us: int, now_ms: int) -> int:
 def wait_after_fill(slot_us: int, filled_ms: int, now_ms: int) -> int:
     """Returns the slot, or a later one if the shard's fill has ended less than a second before it."""
     return max(slot_us, filled_ms * 1_000 + _SECOND_US) if filled_ms <= now_ms else slot_us
+
+
+def find_purge_slot_us(purged_ms: int, now_ms: int) -> int:
+    """Returns the slot that a queue's last purge has used, or 0 if the clock has been set back since."""
+    return purged_ms * 1_000 if purged_ms * 1_000 <= now_ms * 1_000 + _SECOND_US else 0
 
 
 def count_slots(slot_us: int, interval_us: int, now_ms: int) -> int:

@@ -37,3 +37,8 @@ class Flow(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The number of messages, in any state, at which sends are refused."""
     archive: str | None = None
     """The name of the queue, in the same account, to which a delete moves its message."""
+
+    @property
+    def is_slow(self) -> bool:
+        """Whether the rate leaves more than a second between two deliveries."""
+        return self.rate is not None and self.rate < 1

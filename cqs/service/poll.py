@@ -156,6 +156,7 @@ def _add_controls(engine: Engine, queue: Queue, flow: Flow, take: TakeRequest) -
         take,
         in_flight_max=flow.concurrency or take.in_flight_max,
         interval_us=pace.compute_interval_us(flow.rate) if flow.rate else 0,
+        paced_us=pace.find_purge_slot_us(queue.purged_ms, engine.clock.now_ms()) if flow.rate else 0,
         backoff=engine.registry.build_backoff(queue),
     )
 

@@ -170,7 +170,7 @@ class MemoryShard:
         if skips is None:
             return ()
         if self.residency is Residency.INITIALIZING:
-            self.filled_ms = now_ms
+            self.filled_ms, self.paced_us = now_ms, now_ms * 1_000
         if rest is None and len(skips.pending) == skips.count:
             self.skips = None
             self.ledger.check_at(NEVER_MS)

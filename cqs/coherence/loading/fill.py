@@ -180,16 +180,18 @@ class Filler(Mechanism):
                     self.faults.note_cached(shard_of(shard))
 
     async def refill_all(self, *, is_waiting: bool = True, last_run_ms: int = 0) -> None:
-        """Drops every shard at the start of a standalone node, and fills those of queues that hold messages; the others
-        are idle. One whose cache is unreachable is filled later. Unless `is_waiting`, the cache is new, and all are
-        filled in the background. `last_run_ms` is when the previous server last ran, or 0. Raises StoreUnavailable,
-        OutcomeUnknown."""
+        """Drops every shard at the start of a standalone node, and fills those of queues that hold messages, or whose
+        rate may not allow a delivery yet (`cqs.cache.pace`); the others are idle. One whose cache is unreachable is
+        filled later. Unless `is_waiting`, the cache is new, and all are filled in the background. `last_run_ms` is when
+        the previous server last ran, or 0. Raises StoreUnavailable, OutcomeUnknown."""
         storage_ids, problem = await self.store.list_nonempty(), ""
         found = self.registry.list_shards() if storage_ids is None else map(self.registry.of_storage, storage_ids)
         nonempty = [queue for queue in found if queue is not None]
-        self.idle.begin(nonempty)
+        slow = [shard for one in self.registry if one.flow and one.flow.is_slow for shard in one.list_readable()]
+        active = {queue.storage_id: queue for queue in (*nonempty, *slow)}.values()
+        self.idle.begin(active)
         self.faults.note_restart(nonempty, last_run_ms)
-        for queue in nonempty:
+        for queue in active:
             if not is_waiting:
                 self.activity.add(queue)
                 self.start(queue)

@@ -93,5 +93,5 @@ class SharedLimits(Mechanism):
 def _narrow(queue: Queue, request: TakeRequest, others: list[ShardSummary]) -> TakeRequest:
     """Returns the request without the slots and the places in flight that the other shards have used."""
     in_flight = sum(one.counts.in_flight for one in others) if queue.flow and queue.flow.concurrency else 0
-    paced_us = max((one.paced_us for one in others), default=0)
+    paced_us = max([request.paced_us, *(one.paced_us for one in others)])
     return replace(request, in_flight_max=max(0, request.in_flight_max - in_flight), paced_us=paced_us)

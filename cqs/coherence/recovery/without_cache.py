@@ -9,7 +9,8 @@ turn (`cqs.coherence.recovery.searches`).
 The store knows neither the order of a FIFO queue nor the limits of a queue or a pool. A pair's cache is never out of
 reach, so on a pair the receives of such queues wait until it is filled. Elsewhere, a queue with limits is served from
 the store only if a rate is its only limit, it has one shard, and no node reaches that shard's cache server
-(`cqs.coherence.recovery.rate_shares`).
+(`cqs.coherence.recovery.rate_shares`). That rate must be one delivery a second or more: the store does not know when
+the cache last delivered, nor the cache when the store did.
 """
 
 from collections.abc import Awaitable, Callable, Sequence
@@ -140,4 +141,4 @@ class WithoutCache(Mechanism):
 def _find_shared_rate(queue: Queue) -> float | None:
     """Returns the queue's rate, if that is all that the nodes must share to serve it from the store."""
     flow = queue.flow
-    return flow.rate if flow is not None and not flow.concurrency and queue.readable_count == 1 else None
+    return None if flow is None or flow.concurrency or flow.is_slow or queue.readable_count > 1 else flow.rate

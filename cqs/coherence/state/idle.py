@@ -149,11 +149,13 @@ class IdleQueues(Mechanism):
         return [
             shard
             for shard, summary in zip(shards, await self.cache.survey(shards), strict=True)
-            if self.registry.of_storage(shard.storage_id) is None or (summary is not None and self._is_blank(summary))
+            if (queue := self.registry.of_storage(shard.storage_id)) is None
+            or (summary is not None and self._is_blank(queue, summary))
         ]
 
-    def _is_blank(self, summary: ShardSummary) -> bool:
-        is_paced = summary.paced_us / 1e6 + 1 / RATE_MIN > self.clock.now_ms() / 1_000
+    def _is_blank(self, queue: Queue, summary: ShardSummary) -> bool:
+        is_slow = queue.flow is not None and queue.flow.is_slow
+        is_paced = is_slow and summary.paced_us / 1e6 + 1 / RATE_MIN > self.clock.now_ms() / 1_000
         return summary.state.residency is Residency.READY and summary.counts == _EMPTY.counts and not is_paced
 
     def _get_lock(self, shard: Shard) -> asyncio.Lock:

@@ -38,12 +38,13 @@ class FlowRules:
 
         assert of(await bench.take(interval_us=SLOW, paced_us=bench.now_ms() * 1_000)) == []
 
-    async def test_shard_that_was_filled_anew_has_no_slot_for_a_second(self, absent):
+    async def test_shard_that_was_filled_anew_has_no_slot_for_an_interval_and_at_least_a_second(self, absent):
         epoch = await absent.cache.begin_fill(absent.shard, absent.retention_ms, is_partial=True)
         await absent.cache.fill(absent.shard, epoch, [absent.entry(1)], is_last=True)
 
-        assert absent.is_near((await absent.take(interval_us=SLOW)).wait_ms, 1_000)
-        await absent.advance(1_000)
+        assert absent.is_near((await absent.take(interval_us=100_000)).wait_ms, 1_000)
+        assert absent.is_near((await absent.take(interval_us=SLOW)).wait_ms, 10_000)
+        await absent.advance(10_000)
         assert of(await absent.take(interval_us=SLOW)) == [1]
 
     async def test_survey_has_the_last_slot(self, bench):

@@ -7,7 +7,7 @@ import pytest
 from cqs.model.flow import Backoff
 from cqs.model.queue import Redrive
 from cqs.model.sharding.shard import shard_of
-from cqs.service import delete, tags, visibility
+from cqs.service import delete, queues, tags, visibility
 from tests.support.cluster import PLACE, two_nodes
 from tests.support.engine import ended, make_bench
 from tests.support.limited_queues import KINDS, create, fill, kinds, pass_ms, take_all, wait_on
@@ -68,6 +68,43 @@ async def test_rate_holds_across_a_restart():
     bench.clock.advance_ms(1_000)
 
     assert await bench.bodies(queue) == ["1"]
+
+
+@kinds
+@pytest.mark.parametrize("event", ["restart", "restart while empty", "purge"])
+async def test_slow_rate_holds_across_a_restart_and_a_purge(name, event):
+    bench, queue = await create(name, {"cqs:rate": "0.002"}, 1 + (event == "restart"), visibility_ms=3_600_000)
+    (first,) = await take_all(bench, queue)
+    await delete.delete(bench.engine, queue, first.handle)
+    if event == "purge":
+        await queues.purge(bench.engine, queue)
+    else:
+        bench = await bench.restart()
+    queue = bench.engine.registry.get(queue.key)
+    await bench.send(queue, "next", group="other")
+    await pass_ms(bench, 499_000)
+    assert await take_all(bench, queue) == []
+
+    await pass_ms(bench, 1_000)
+
+    assert len(await take_all(bench, queue)) == 1
+
+
+async def test_slow_rate_holds_without_redis_and_after_its_loss():
+    town, a, b, queue = await two_nodes(tags={"cqs:rate": "0.1"})
+    await fill(a, queue, 9)
+    assert len(await take_all(a, queue)) == 1
+    town.cut(PLACE)
+    await town.make_known(queue, *town.nodes)
+    assert await take_all(a, queue) + await take_all(b, queue) == []
+    town.mend()
+    await town.cache.drop(shard_of(queue))
+    delivered = []
+    for _ in range(15):
+        await town.pass_ms(1_000)
+        delivered.append(len(await take_all(a, queue) + await take_all(b, queue)))
+
+    assert (sum(delivered[:10]), sum(delivered)) == (0, 1)
 
 
 async def test_changed_rate_applies_at_once():

@@ -60,7 +60,7 @@ end
 local fresh = read_entries(s, ARGV, 11)
 if s.check then
   if is_last and not s.is_ready then
-    call('HSET', STATE, 'filled', now_text)
+    call('HSET', STATE, 'filled', now_text, 'paced', text(now * 1000))
   end
   fresh = admit(fresh)
 end
