@@ -293,8 +293,9 @@ class App(Registry):
         return list(dict.fromkeys(locate(pool, endpoint or self._producer.endpoint) for pool in pools))
 
     async def run_until_idle(self, *, pools: Sequence[str] = (), concurrency: int = CONCURRENCY) -> Counter[str]:
-        """Runs jobs until none is running or ready, for tests. Jobs that are not yet due stay in the pool. Returns how
-        often each outcome occurred, such as {"completed": 3, "retried": 1}. Raises NotAPool or CallFailed."""
+        """Runs jobs until none is running or ready, for tests. It waits for jobs that a rate or a concurrency limit
+        holds back. Jobs that are paused or not yet due stay in the pool. Returns how often each outcome occurred, such
+        as {"completed": 3, "retried": 1}. Raises NotAPool or CallFailed."""
         if self.hooks.outbox is None:
             return await _run_until_idle(self.build_consumer(pools=pools, concurrency=concurrency))
         # The pool can be idle while jobs that jobs have committed are in the outbox. A new consumer sends those first.

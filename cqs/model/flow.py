@@ -1,5 +1,7 @@
 """A queue's flow controls: the limits on its deliveries and on its length, its back-off, and its archive."""
 
+from enum import StrEnum
+
 import msgspec
 
 BACKOFF_MS_MIN, BACKOFF_MS_MAX = 1_000, 43_200_000
@@ -42,3 +44,29 @@ class Flow(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     def is_slow(self) -> bool:
         """Whether the rate leaves more than a second between two deliveries."""
         return self.rate is not None and self.rate < 1
+
+
+class HeldBack(StrEnum):
+    """Says why a receive got nothing although its queue has ready messages."""
+
+    RATE = "rate"
+    """The rate of the queue, or of a pool's tenant."""
+    CONCURRENCY = "concurrency"
+    """A limit on the messages in flight, of the queue or of a pool's tenant or zone."""
+    CACHE = "cache"
+    """The cache is unreachable, outdated or being filled."""
+    BUSY = "busy"
+    """The receive has missed the messages, and the next one may get them."""
+
+    @property
+    def cause(self) -> str:
+        """The reason in words, as the subject of a sentence."""
+        return _CAUSES[self]
+
+
+_CAUSES = {
+    HeldBack.RATE: "a rate limit",
+    HeldBack.CONCURRENCY: "a concurrency limit",
+    HeldBack.CACHE: "an unavailable cache",
+    HeldBack.BUSY: "a busy server",
+}

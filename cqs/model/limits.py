@@ -69,3 +69,5 @@ BAD_CHARACTER = re.compile(f"[{_NOT_IN_XML}]")
 """Characters not allowed in bodies and attribute text (XML 1.0)."""
 REQUIRE_LEASE = "cqs.require-lease"
 """A receive that names this message attribute fails on a queue with single delivery."""
+EXPLAIN_EMPTY = "cqs.explain-empty"
+"""A receive that names this message attribute, and gets nothing although messages are ready, is told why."""

@@ -91,6 +91,13 @@ class ReceiveMessageResult(Output, frozen=True, kw_only=True, gc=False):
     messages: list[Message] = []
 
 
+class HeldBackResult(ReceiveMessageResult, frozen=True, kw_only=True, gc=False):
+    """Extends the result of an empty receive, for a caller who has asked why (`cqs.model.limits.EXPLAIN_EMPTY`)."""
+
+    held_back: str = ""
+    """A value of `cqs.model.flow.HeldBack`."""
+
+
 class DeleteMessageRequest(Shape, frozen=True, kw_only=True, gc=False):
     """Asks to delete a received message by its receipt handle."""
 

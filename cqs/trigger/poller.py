@@ -30,6 +30,7 @@ import structlog
 from cqs.client import CallFailed
 from cqs.consumer.transport.source import PAUSE_S_MAX, PAUSE_S_MIN, Change
 from cqs.consumer.worker.manager import TICK_S
+from cqs.model.flow import HeldBack
 from cqs.model.limits import RECEIVE_COUNT_MAX
 from cqs.trigger import events
 from cqs.trigger.events import FunctionError
@@ -77,8 +78,11 @@ class _Paused(Exception):
 
 class Poller:
     """Receives a queue's messages, calls the function with batches of them, and deletes those that succeed. With
-    `until_idle` it waits for no message, raises what it would otherwise try again, and keeps the leases of failed
-    messages until `release`, so that a run tries each message once."""
+    `until_idle` it waits only for messages that are held back, raises what it would otherwise try again, and keeps the
+    leases of failed messages until `release`, so that a run tries each message once."""
+
+    is_blocked = False
+    """Whether the last `poll` has left messages untried, because failed ones use up a concurrency limit."""
 
     def __init__(
         self,
@@ -119,7 +123,7 @@ class Poller:
 
     async def poll(self) -> None:
         """Gathers batches, and starts a call for each. Returns when the calls have ended, after a stop or, with
-        `until_idle`, an empty receive."""
+        `until_idle`, when there is nothing to wait for."""
         async with asyncio.TaskGroup() as calls:
             while await self._slots.acquire():
                 await self.wait_for_changes(self._mapping.batch_size * self._mapping.concurrency)
@@ -155,13 +159,17 @@ class Poller:
             if self._gathered and (room <= 0 or size >= events.RECORDS_BYTES_MAX or left_s <= 0):
                 return
             wait_s = 0 if self._until_idle else min(WAIT_S, int(left_s)) if self._gathered else WAIT_S
+            has_only_failed = self._has_only_failed()
             try:
                 messages = await self.source.receive(min(room, RECEIVE_COUNT_MAX), wait_s)
             except CallFailed as error:
                 await self.source.pause(error)
                 continue
+            self.is_blocked = has_only_failed and self.source.held_back == HeldBack.CONCURRENCY
             if not messages and self._until_idle:
-                return
+                if self._gathered or self.is_blocked or not self.source.held_back:
+                    return
+                continue
             if not messages and not wait_s:
                 await asyncio.sleep(TICK_S)
             if not self._gathered:
@@ -169,6 +177,11 @@ class Poller:
             size += sum(self._admit(events.build_record(one, self.source.arn)) for one in messages)
             if not self._gathered:  # filters may be deleting everything
                 await self.wait_for_changes()
+
+    def _has_only_failed(self) -> bool:
+        """Returns whether it has messages in flight, and none of them will leave before `release`."""
+        leases = self._leases.values()
+        return bool(leases) and not (self.source.unacknowledged or any(one.record for one in leases))
 
     def _admit(self, record: dict[str, Any]) -> int:
         """Adds a record to the next batch, or deletes it if no filter matches. Returns the bytes that it adds to an

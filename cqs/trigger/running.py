@@ -22,10 +22,12 @@ _log = structlog.get_logger("cqs.trigger")
 def run_until_idle(*mappings: Mapping, endpoint: str | None = None) -> Counter[str]:
     """Calls the functions until none of the queues has a visible message, for tests. It tries each message once.
     Returns how many messages had each outcome, such as {"completed": 3, "failed": 1, "filtered": 2}. Raises CqsError if
-    a mapping can't be used, the server or a function can't be reached, or a delete is refused.
+    a mapping can't be used, the server or a function can't be reached, a delete is refused, or visible messages can't
+    be tried.
 
-    It waits for no window. A handler that is given as an object runs in a thread, one call at a time. It can't be
-    stopped at its timeout, and fails if it returns late. An async test calls this through `asyncio.to_thread`.
+    It waits for messages that a rate or a concurrency limit holds back, but for no window. A handler that is given as
+    an object runs in a thread, one call at a time. It can't be stopped at its timeout, and fails if it returns late. An
+    async test calls this through `asyncio.to_thread`.
     """
     return asyncio.run(run(mappings, endpoint, asyncio.Event(), 0, until_idle=True))
 
@@ -59,6 +61,8 @@ async def run(
             raise CqsError("the server did not confirm the last outcomes, so their messages may be delivered again")
         if until_idle and (refused := sum(poller.source.refused_deletes for poller in pollers)):
             raise CqsError(f"the server refused to delete {counted(refused, 'message')}, which may be delivered again")
+        if blocked := ", ".join(poller.source.location.name for poller in pollers if poller.is_blocked):
+            raise CqsError(f"some messages of {blocked} were not tried, because failed ones use up a concurrency limit")
     return sum((poller.outcomes for poller in pollers), Counter())
 
 

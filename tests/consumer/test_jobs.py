@@ -347,3 +347,12 @@ async def test_jobs_that_expire_while_paused_or_snoozing_are_dead_lettered(app, 
     cqs_server.advance(timedelta(days=13))
 
     assert (count_messages(client), read_reasons(client)) == ((0, 0, 0), ["the retention period ended"] * 2)
+
+
+@pytest.mark.parametrize("tags", [{"cqs:rate": "20"}, {"cqs:tenant-rate": "20"}, {"cqs:concurrency": "1"}])
+async def test_run_until_idle_waits_for_jobs_that_a_limit_holds_back(app, client, note, tags):
+    for text in "abcdef":
+        await note.enqueue(text)
+    client.call("TagQueue", QueueUrl=client.queue_url("jobs"), Tags=tags)
+
+    assert await app.run_until_idle() == {"completed": 6}

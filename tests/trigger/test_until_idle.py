@@ -119,6 +119,25 @@ def test_what_a_function_sends_to_another_queue_or_a_pool_is_handled_in_the_same
     assert handler.calls == [["b"]]
 
 
+@pytest.mark.parametrize("name", ["q", "q.fifo"])
+@pytest.mark.parametrize("tags", [{"cqs:rate": "20"}, {"cqs:concurrency": "1"}])
+def test_messages_that_a_limit_holds_back_are_waited_for(create, name, tags):
+    queue = create(name)
+    queue.client.call("TagQueue", QueueUrl=queue.url, Tags=tags)
+    queue.send(*"abcdef", MessageGroupId="g")
+
+    assert run_until_idle(Mapping(name, Handler())) == {"completed": 6}
+
+
+def test_a_run_fails_if_its_failed_messages_use_up_the_concurrency(create):
+    queue = create("q")
+    queue.client.call("TagQueue", QueueUrl=queue.url, Tags={"cqs:concurrency": "1"})
+    queue.send("bad", "good")
+
+    with pytest.raises(CqsError, match="some messages of q were not tried"):
+        run_until_idle(Mapping("q", Handler(), report_batch_item_failures=True))
+
+
 def test_a_queue_that_is_missing_or_deletes_at_each_receive_is_refused(create):
     client = create("other").client
     with pytest.raises(CallFailed, match="create the queue q"):

@@ -21,11 +21,11 @@ from cqs.api.request import HELD, read_held_ms
 from cqs.model import digests, ids
 from cqs.model.identity import Caller
 from cqs.model.invocation import Invocation
-from cqs.model.limits import REQUIRE_LEASE
+from cqs.model.limits import EXPLAIN_EMPTY, REQUIRE_LEASE
 from cqs.model.message import Message as StoredMessage
 from cqs.model.message import format_sequence
 from cqs.model.queue import Queue
-from cqs.service import delete, receive, send, visibility
+from cqs.service import delete, held_back, receive, send, visibility
 from cqs.service.engine import Engine
 from cqs.service.message_rules import MessageInput
 from cqs.service.receive import Delivery, ReceiveRequest
@@ -33,6 +33,7 @@ from cqs.shapes.batches import SendMessageBatchRequestEntry
 from cqs.shapes.extensions import PopMessagesRequest
 from cqs.shapes.messages import (
     DeleteMessageRequest,
+    HeldBackResult,
     Message,
     ReceiveMessageRequest,
     ReceiveMessageResult,
@@ -109,6 +110,10 @@ async def receive_message(
     if deliveries:
         context.deliveries = deliveries
         context.undelivered = partial(receive.release, context.engine, queue, deliveries, options.attempt_id)
+    elif EXPLAIN_EMPTY in (request.message_attribute_names or ()) and context.client.is_client_there():
+        if context.permit is not None:
+            context.permit.resize(0)
+        return HeldBackResult(held_back=await held_back.explain(context.engine, queue) or "")
     return ReceiveMessageResult(messages=to_messages(request, deliveries) if deliveries else [])
 
 

@@ -25,8 +25,9 @@ from cqs.consumer.pools import Location, open_pool
 from cqs.consumer.transport import traces
 from cqs.consumer.transport.keeper import Keeper
 from cqs.consumer.transport.producer import send_job
+from cqs.model.flow import HeldBack
 from cqs.model.jobs.job_id import JOB_ID
-from cqs.model.limits import BAD_CHARACTER, REQUIRE_LEASE
+from cqs.model.limits import BAD_CHARACTER, EXPLAIN_EMPTY, REQUIRE_LEASE
 from cqs.model.options.pause_end import describe_pause
 from cqs.util.retry import Backoff
 
@@ -39,6 +40,10 @@ UNANSWERED_MAX = 16
 """The most receives in doubt that wait to be retried."""
 PAUSE_CHECK_S = 60
 """How often a consumer that gets nothing asks whether its queue is paused."""
+HELD_WAIT_S = 1
+"""The length of a long poll for messages that are held back."""
+UNCACHED_S_MAX = 30
+"""How long a consumer that does not retry waits for messages that an unavailable cache holds back."""
 KEPT_DELAY_S = 300
 """How long a job waits whose dead-letter queue is missing."""
 _log = structlog.get_logger("cqs.consumer")
@@ -81,8 +86,11 @@ class _Receive(NamedTuple):
 
 
 class Source:
-    """Receives messages from one pool, and sends the changes of their leases in batches."""
+    """Receives messages from one pool, and sends the changes of their leases in batches. Unless `is_retrying`, it
+    serves a run that ends when the pool is idle: it raises errors, and asks why a receive was empty."""
 
+    held_back = ""
+    """Why the receive that has just returned got nothing although messages are ready (`HeldBack`), or ""."""
     on_lost: Callable[[str], None]
     """Called with a handle whose extension the server refused."""
     on_changed: Callable[[], None]
@@ -112,6 +120,8 @@ class Source:
         self._unanswered: deque[_Receive] = deque(maxlen=UNANSWERED_MAX)
         self._paused_until_ms = 0
         self._check_pause_at_s = 0.0
+        self._held_since_s = 0.0
+        self._logged_holds: set[str] = {HeldBack.BUSY}
 
     @property
     def unacknowledged(self) -> int:
@@ -123,9 +133,11 @@ class Source:
         return self._backoff.failures > 0
 
     async def receive(self, count: int, wait_s: int) -> list[dict[str, Any]]:
-        """Leases up to `count` messages, and tells the keeper of them. Raises NotAPool or CallFailed."""
+        """Leases up to `count` messages, and tells the keeper of them. While messages are held back, it waits for
+        them briefly. Raises NotAPool or CallFailed."""
         self._url = self._url or await self._open()
-        receive = self._choose_receive(count, wait_s)
+        receive = self._choose_receive(count, max(wait_s, HELD_WAIT_S) if self.held_back else wait_s)
+        requests = (REQUIRE_LEASE,) if self._is_retrying else (REQUIRE_LEASE, EXPLAIN_EMPTY)
         is_retry = bool(receive.history)
         try:
             with resume(receive.history):
@@ -137,7 +149,7 @@ class Source:
                     WaitTimeSeconds=receive.wait_s,
                     VisibilityTimeout=self._lease_s,
                     MessageSystemAttributeNames=self._system_attributes,
-                    MessageAttributeNames=(*self._message_attributes, REQUIRE_LEASE),
+                    MessageAttributeNames=(*self._message_attributes, *requests),
                 )
         except CallFailed as error:
             if error.is_in_doubt or (is_retry and error.is_transient):
@@ -153,7 +165,20 @@ class Source:
             self._note_pause(0)
         elif time.monotonic() >= self._check_pause_at_s:
             await self.check_paused()
+        if (reason := answer.get("HeldBack", "")) and receive.wait_s:
+            await asyncio.sleep(PAUSE_S_MIN)  # A server that is stopping ends each long poll at once.
+        self._note_hold(reason)
         return messages
+
+    def _note_hold(self, reason: str) -> None:
+        """Sets `held_back`, and logs each reason once. Raises CallFailed if the cache has been the reason for long."""
+        if reason != self.held_back:
+            self.held_back, self._held_since_s = reason, time.monotonic()
+        if reason and reason not in self._logged_holds:
+            self._logged_holds.add(reason)
+            _log.info("queue_held_back", pool=self.location.name, reason=reason)
+        if reason == HeldBack.CACHE and time.monotonic() - self._held_since_s >= UNCACHED_S_MAX:
+            raise CallFailed(f"{self.location.name} still has messages, but {HeldBack.CACHE.cause} holds them back")
 
     async def check_paused(self) -> bool:
         """Asks whether the queue is paused, and logs a change. Returns False if the server does not tell in time."""

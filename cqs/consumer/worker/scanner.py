@@ -39,8 +39,8 @@ class _Pool:
 
 class Scanner:
     """Receives from the pools in turn whenever the manager has room for jobs. It is used only from the manager's
-    thread. With `until_idle` nothing is waited for: there are no long polls, and an empty pool is asked again only
-    after a lease has changed."""
+    thread. With `until_idle` only jobs that are held back are waited for, and an empty pool is asked again only after a
+    lease has changed."""
 
     def __init__(self, sources: Sequence[Source], manager: Manager, tasks: asyncio.TaskGroup, until_idle: bool) -> None:
         self._pools = [_Pool(source) for source in sources]
@@ -106,7 +106,7 @@ class Scanner:
         else:
             self._reserved.pop(reservation, None)
             pool.is_busy = len(messages) == count
-            if not messages:
+            if not (messages or pool.source.held_back):
                 pool.empty_at = max(pool.empty_at, changes)
             self._manager.accept(pool.source, messages, asked_s)
         finally:

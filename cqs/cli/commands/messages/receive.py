@@ -9,8 +9,9 @@ from cqs.cli.commands.parameters import Seconds
 from cqs.cli.commands.pause_notice import find_pause_end, warn_if_paused
 from cqs.cli.commands.server_command import Session, server_command
 from cqs.cli.commands.tags import read_tags
-from cqs.model.limits import RECEIVE_COUNT_MAX, WAIT_S_MAX
-from cqs.model.options.table import CONCURRENCY, DELIVERY, RATE
+from cqs.model.flow import HeldBack
+from cqs.model.limits import EXPLAIN_EMPTY, RECEIVE_COUNT_MAX, WAIT_S_MAX
+from cqs.model.options.table import DELIVERY
 from cqs.util.terminal import escape_text
 
 
@@ -51,7 +52,7 @@ def command(
     url = client.queue_url(queue)
     if visibility is not None and (read_tags(client, url) or {}).get(DELIVERY.name) == "single":
         warn_of_no_effect("on a queue with single delivery, which deletes what is received", "visibility")
-    messages = client.call(
+    answer = client.call(
         "PopMessages" if is_pop else "ReceiveMessage",
         wait_s=wait,
         QueueUrl=url,
@@ -59,27 +60,24 @@ def command(
         WaitTimeSeconds=wait,
         VisibilityTimeout=visibility,
         MessageSystemAttributeNames=["All"],
-        MessageAttributeNames=["All"],
-    ).get("Messages", [])
+        MessageAttributeNames=["All", EXPLAIN_EMPTY],
+    )
+    messages, reason = answer.get("Messages", []), answer.get("HeldBack", "")
+    held_back = f"{HeldBack(reason).cause} holds back the messages of {queue}" if reason in HeldBack else ""
     if session.is_json:
         session.show_json(messages)
-        if not messages:
+        if held_back:
+            session.warn(held_back)
+        elif not messages:
             warn_if_paused(session, url)
     elif not messages:
-        click.echo(_explain_nothing(session, queue, url), err=True)
+        why = held_back or (find_pause_end(session, url) and f"{queue} is paused")
+        click.echo(f"no messages: {why}" if why else "no messages", err=True)
     for message in messages:
         if not session.is_json:
             click.echo(escape_text(message["Body"]) if _is_screen() else message["Body"])
         if is_deleting:
             client.call("DeleteMessage", QueueUrl=url, ReceiptHandle=message["ReceiptHandle"])
-
-
-def _explain_nothing(session: Session, queue: str, url: str) -> str:
-    if find_pause_end(session, url):
-        return f"no messages: {queue} is paused"
-    tags = read_tags(session.client, url) or {}
-    limits = " or ".join(one.name for one in (RATE, CONCURRENCY) if one.find(tags))
-    return f"no messages: {limits} may be holding some back" if limits else "no messages"
 
 
 def _is_screen() -> bool:

@@ -81,7 +81,9 @@ _log = structlog.get_logger("cqs.consumer")
     default=GRACE_S,
     help="How long running jobs may continue after SIGTERM.",
 )
-@click.option("--until-idle", is_flag=True, help="Exit when no job is running or ready.")
+@click.option(
+    "--until-idle", is_flag=True, help="Exit when no job is running or ready. Jobs that a limit holds back are ready."
+)
 @click.option(
     "--no-zero-hop",
     is_flag=True,

@@ -205,9 +205,15 @@ async def test_empty_queue_is_told_beside_the_output(shell: Shell) -> None:
 
 
 async def test_empty_receive_names_a_limit(shell: Shell) -> None:
-    await shell.run("set", "orders", "-t", "cqs:rate=1")
+    await shell.run("set", "orders", "-t", "cqs:rate=0.001")
+    assert (await shell.run("receive", "orders")).stderr == "no messages\n"
+    for body in "ab":
+        await shell.run("send", "orders", body)
+    await shell.run("receive", "orders")
 
-    assert (await shell.run("receive", "orders")).stderr == "no messages: cqs:rate may be holding some back\n"
+    reason = "a rate limit holds back the messages of orders"
+    assert (await shell.run("receive", "orders")).stderr == f"no messages: {reason}\n"
+    assert reason in (await shell.run("receive", "orders", "-o", "json")).stderr
 
 
 async def test_table_shows_no_character_that_moves_the_cursor(shell: Shell) -> None:
