@@ -408,6 +408,11 @@ class QueueCache(Protocol):
         Each received message uses a slot of the rate, if there is one. Replays, dead and expired messages use none.
         There is no slot for a second after a fill that was begun with `is_partial`."""
 
+    async def take_chosen(self, shard: Shard, addresses: Sequence[int], hold_ms: int) -> list[int | None] | None:
+        """Puts the ready ones of these messages (at least one) in flight for `hold_ms`, whatever their place and the
+        queue's limits, and counts the receive. Returns for each message the number of its lease, 0 if it was hidden
+        already, or None if the shard lacks it. Returns None if the shard is not ready. It is not idempotent."""
+
     async def lock(self, shard: Shard, token: int, hold_ms: int) -> bool:
         """Takes the lock that is kept with this shard for `hold_ms`, and returns False if another token has it. With
         `hold_ms` 0 it releases the lock, and returns whether no other token has had it meanwhile. The lock stops no

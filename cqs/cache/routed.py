@@ -110,6 +110,10 @@ class RoutedCache:
         server, shard, _ = await self._route(shard)
         return await server.cache.hide(shard, ticket, until_ms, may_shorten, backoff)
 
+    async def take_chosen(self, shard: Shard, addresses: Sequence[int], hold_ms: int) -> list[int | None] | None:
+        server, shard, _ = await self._route(shard)
+        return await server.cache.take_chosen(shard, addresses, hold_ms)
+
     async def adopt(self, shard: Shard, leased: Entry, number: int) -> Outcome:
         server, shard, _ = await self._route(shard)
         return await server.cache.adopt(shard, leased, number)

@@ -211,6 +211,19 @@ class TwinMachine(RuleBasedStateMachine):
         if self.twins.tell(adopt, ticket)[0] is Outcome.DONE:
             self.handed.append(ticket)
 
+    @precondition(lambda self: self.addresses)
+    @rule(data=st.data(), is_given_back=st.booleans())
+    def take_chosen(self, data: st.DataObject, is_given_back: bool) -> None:
+        addresses = data.draw(st.lists(st.sampled_from(self.addresses), min_size=1, max_size=3, unique=True))
+
+        async def take(cache, _):
+            numbers = await cache.take_chosen(self.shard, addresses, 1_000) or []
+            tickets = [Ticket(*pair) for pair in zip(addresses, numbers, strict=False) if pair[1]]
+            returned = bool(tickets) and is_given_back and await cache.give_back(self.shard, tickets)
+            return [number and True for number in numbers], returned
+
+        self.twins.tell(take)
+
     @precondition(lambda self: self.handed)
     @rule(data=st.data(), hold_ms=TIMES)
     def fence(self, data: st.DataObject, hold_ms: int) -> None:

@@ -112,7 +112,7 @@ class FailingCache(Failing, MemoryCache):
               "peek", "browse", "lookup", "counts", "survey", "drop", "vesting", "next_vesting_ms", "configure",
               "vesting_wait_ms", "reserve_keys", "postpone", "list_backlogs", "scan_zones", "find_ready",
               "begin_top_up", "filter_removed", "register_pop", "forget_takes", "adopt", "record_sends",
-              "find_bodiless", "add_contents", "lock")  # fmt: skip
+              "find_bodiless", "add_contents", "lock", "take_chosen")  # fmt: skip
 
     def cut(self) -> None:
         for name in self.CALLS:

@@ -183,6 +183,12 @@ class MemoryCache:
         held = self._shards.get(shard)
         return Outcome.GONE if held is None else held.hide(ticket, until_ms, self._clock.now_ms(), may_shorten, backoff)
 
+    async def take_chosen(self, shard: Shard, addresses: Sequence[int], hold_ms: int) -> list[int | None] | None:
+        held, now_ms = self._shards.get(shard), self._clock.now_ms()
+        if held is None or held.residency is not Residency.READY:
+            return None
+        return [held.ledger.lease_chosen(address, now_ms + hold_ms, now_ms) for address in addresses]
+
     async def adopt(self, shard: Shard, leased: Entry, number: int) -> Outcome:
         held = self._shards.get(shard)
         return Outcome.GONE if held is None else held.adopt(leased, number, self._clock.now_ms())

@@ -214,6 +214,20 @@ class Ledger:
         self.order.start(again, now_ms)
         self.hide(again, until_ms)
 
+    def lease_chosen(self, address: int, until_ms: int, now_ms: int) -> int | None:
+        """Receives a message from the middle of the ready queue, and returns its receive number. Returns 0 for a hidden
+        message, and None for an unknown one."""
+        if (entry := self.entries.get(address)) is None:
+            return None
+        if entry.state is not _READY:
+            return 0
+        self.lease_again(entry, until_ms, now_ms)
+        entry = self.entries[address]
+        entry.receive_count += 1
+        entry.first_receive_ms = entry.first_receive_ms or now_ms
+        entry.receive_number = self.number = self.number + 1
+        return self.number
+
     def renew(self, entry: Entry, until_ms: int, now_ms: int) -> Received:
         """Replaces the lease of a message in flight by one with the next receive number, and counts no receive."""
         replaced = entry.receive_number

@@ -79,6 +79,7 @@ _Calls = tuple[Invocation | None, ...]
 
 _FORGET_TAKES, _LOCK = map(load, ("forget_takes", "lock"))
 _BEGIN_FILL, _FILL, _PUT, _TAKE, _HIDE, _ADOPT = map(load, ("begin_fill", "fill", "put", "take", "hide", "adopt"))
+_TAKE_CHOSEN = load("take_chosen")
 _FENCE, _GIVE_BACK, _REMOVE, _REVEAL, _REDELAY = map(load, ("fence", "release", "remove", "reveal", "redelay"))
 _SCAN, _BROWSE, _LOOKUP, _DROP, _STATE = map(load, ("scan", "browse", "lookup", "drop", "state"))
 _VESTING, _NEXT_VESTING, _FIND_READY = map(load, ("vesting", "next_vesting", "find_ready"))
@@ -289,6 +290,10 @@ class RedisCache:
     ) -> Outcome:
         words = (*codec.encode_tickets([ticket]), max(0, until_ms), int(may_shorten), *codec.encode_backoff(backoff))
         return _OUTCOME[cast(bytes, await self._free(_HIDE, shard, int(may_shorten), *words))]
+
+    async def take_chosen(self, shard: Shard, addresses: Sequence[int], hold_ms: int) -> list[int | None] | None:
+        numbers = await self._run(_TAKE_CHOSEN, shard, hold_ms, *map(codec.encode_address, addresses))
+        return [None if number < 0 else number for number in cast("list[int]", numbers)] or None
 
     async def adopt(self, shard: Shard, leased: Entry, number: int) -> Outcome:
         replaced = codec.encode_tickets([Ticket(leased.address, number)])

@@ -124,6 +124,11 @@ class HomeCache:
         await self._mark_dirty(shard)
         raise CacheUnavailable("Another data centre serves this queue.")
 
+    async def take_chosen(self, shard: Shard, addresses: Sequence[int], hold_ms: int) -> list[int | None] | None:
+        if await self._is_here(shard):
+            return await self._cache.take_chosen(shard, addresses, hold_ms)
+        raise CacheUnavailable("Another data centre serves this queue.")
+
     async def adopt(self, shard: Shard, leased: Entry, number: int) -> Outcome:
         if await self._is_here(shard):
             return await self._cache.adopt(shard, leased, number)

@@ -10,7 +10,7 @@ from cqs.cache.redis.script import Script
 NAMES = (
     "state", "begin_fill", "begin_top_up", "fill", "drop",
     "put", "take", "lock", "forget_takes", "find_ready", "hide", "adopt", "fence", "release", "register_pop", "remove",
-    "reveal", "redelay", "vesting", "vesting_wait", "next_vesting", "forward_wakeup",
+    "reveal", "redelay", "vesting", "vesting_wait", "next_vesting", "forward_wakeup", "take_chosen",
     "scan", "browse", "lookup", "removed", "survey",
     "configure", "reserve", "postpone", "backlogs", "scan_zones", "record_sends", "find_bodiless", "add_contents",
 )  # fmt: skip
