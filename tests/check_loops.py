@@ -32,6 +32,7 @@ EXEMPT = {
     "cqs/coherence/recovery/pages.py:_wait_for_reads",
     "cqs/coherence/recovery/searches.py:_serve_line",
     "cqs/service/counts.py:count",
+    "cqs/service/moves/tasks.py:wait",
     "cqs/service/receive.py:_wait",
     "cqs/service/topics/admission.py:send",
     "cqs/store/cassandra/dedup/batcher.py:_run",

@@ -18,6 +18,7 @@ from cqs.telemetry.changes.notes import Change
 from cqs.util.json_syntax import find_mistake
 
 from ..context import ActionResult, RequestContext
+from ..forms.confirmed import read_confirmed
 from ..forms.edits import find_edits, read_shown
 from ..forms.parse import BadInput, Form
 from ..forms.problems import Problems, blame
@@ -26,11 +27,10 @@ from ..queries.topics import build_caller, build_recovery, count_undelivered, fi
 from ..render.formats import counted
 from ..views.redrive import describe_pauses
 from ..views.topics import write_fields
+from .redrive import explain_running
 from .undo import schedule
 from .warnings import warn
 
-REDRIVE_PAGES_MAX = 110
-"""The most pages of undelivered messages that one request sends again."""
 _FILTER = ("FilterPolicy", "FilterPolicyScope")
 _ATTRIBUTES_OF_FIELD = {
     "dead_letter": ("RedrivePolicy",),
@@ -149,25 +149,21 @@ async def unsubscribe(context: RequestContext, form: Form) -> ActionResult:
 
 
 async def redrive(context: RequestContext, form: Form) -> ActionResult:
-    """Sends again the kept copies of the subscription `id`, which are the messages that it could not deliver. If the
-    URL has `source=dead-letters`, it sends the subscription's dead letters instead."""
+    """Starts a move task for the kept copies of the subscription `id`, which are the messages that it could not
+    deliver. If the URL has `source=dead-letters`, the task is for its dead letters instead."""
     topic, subscription = await _find_subscription(context, "GetSubscriptionAttributes")
-    recovery, sent, refusals, after = build_recovery(context, topic, subscription), 0, list[str](), None
     if subscription.is_pending:
         raise BadInput("The subscription is not confirmed.")
     is_dead, find_queue = context.query("source") == "dead-letters", context.console.engine.registry.of_arn
-    for _ in range(REDRIVE_PAGES_MAX):
-        page = await recovery.redrive(after, is_dead_letters=is_dead)
-        sent, refusals, after = sent + page.sent, refusals + page.refusals, page.after
-        if after is None:
-            break
-    text = f"{counted(sent, 'copy', 'copies')} {'sent' if subscription.is_queue else 'queued for the webhook'}"
-    text += f", {len(refusals)} refused again: {refusals[0]}" if refusals else "."
-    text += " There may be more: `cqs topic redrive` sends all." if after is not None else ""
+    recovery, confirmed = build_recovery(context, topic, subscription), read_confirmed(form, "dead_" if is_dead else "")
+    with explain_running("these messages"):
+        handle = await recovery.redrive(is_dead_letters=is_dead, confirmed=confirmed)
+    if handle is None:
+        raise BadInput("No copies are kept for this subscriber.")
     source = find_queue(subscription.dead_letter_arn) if is_dead else None
-    text = " ".join([text, *describe_pauses(context, source, [find_queue(subscription.endpoint)])])
-    path = context.links.topic(topic, "kept", id=subscription.id)
-    return ActionResult(text, path, target=topic.arn, detail=f"{name_subscription(subscription)}: {sent} sent")
+    text = " ".join(["The move has started.", *describe_pauses(context, source, [find_queue(subscription.endpoint)])])
+    detail = f"{name_subscription(subscription)}: {'dead letters' if is_dead else 'kept copies'}"
+    return ActionResult(text, context.links.to("/moves/task", handle=handle), target=topic.arn, detail=detail)
 
 
 async def _draft(context: RequestContext, form: Form, topic: Topic) -> Subscription:

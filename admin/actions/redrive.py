@@ -5,29 +5,36 @@ A redrive of all needs the same permissions as StartMessageMoveTask. One of sele
 expired jobs run, so it needs those of ResendMessage with DeleteOriginal, and PeekMessages if it searches.
 """
 
+from collections.abc import Iterator
+from contextlib import contextmanager
+from functools import partial
+
 from aiohttp import web
 
 from cqs.errors import InvalidParameterValue
 from cqs.model import ids, limits
 from cqs.model.message_filter import Filter
 from cqs.model.queue import Queue
+from cqs.service.matches import take_cutoff
 from cqs.service.moves import tasks as move_tasks
+from cqs.service.moves.scope import Confirmed
 from cqs.service.moves.table import RUNNING_ALREADY
+from cqs.service.topics.recovery import list_subscribers
 
 from ..context import ActionResult, RequestContext
+from ..forms.confirmed import read_confirmed
 from ..forms.letter_filter import read_letter_filter
 from ..forms.parse import BadInput, Form
 from ..forms.problems import Problems
+from ..queries.topics import build_recovery
 from ..responses import redirect
 from ..views.dead_letters import SHOWN_MAX
 from ..views.redrive import NEEDED, describe_pauses, find_target, list_targets
 
-COUNT_MAX = 1_000_000
-
 
 async def act(context: RequestContext, form: Form) -> ActionResult | web.StreamResponse:
-    """Starts a move task for all dead letters, or for the chosen or matching ones. `count` is the most matches that
-    it takes. A form with `preview` in place of `which` only leads to the page that counts them. Raises BadInput,
+    """Starts a move task for all dead letters, or for the chosen or matching ones. It takes none that came after the
+    page that counted them. A form with `preview` in place of `which` only leads to that page. Raises BadInput,
     AccessDenied, and what `move_tasks.start` raises."""
     which = form.chosen("preview" if form.has("preview") else "which", "Which", tuple(NEEDED), "chosen")
     queue, *_ = [context.queue(one) for one in NEEDED[which]]
@@ -43,19 +50,20 @@ async def act(context: RequestContext, form: Form) -> ActionResult | web.StreamR
         context, queue, list_targets(context, queue, target, None if which == "all" else asked.source)
     )
     engine, target_arn = context.console.engine, target.arn if target else ""
-    wanted, count = None, 0
+    wanted, confirmed = None, read_confirmed(form)
     if which == "chosen":
         wanted = _read_chosen(form)
-        count = len(wanted.any_id or ())
+        confirmed = Confirmed(await take_cutoff(engine, queue), len(wanted.any_id or ()))
     elif which == "matching":
-        wanted, count = asked.to_filter(), form.number("count", "Count", 1, COUNT_MAX, 0)
+        wanted = asked.to_filter()
     else:
         for permission, one in move_tasks.list_permissions(engine, queue, target_arn):
             context.authorize(permission, one)
         if asked.is_filtering:
             notes.append("The filter has no effect on a redrive of all.")
     allowed = None if target else _limit_targets(context, queue)
-    try:
+    subscribers = await list_subscribers(engine, queue, None if target else partial(build_recovery, context))
+    with explain_running(queue.name):
         handle = await move_tasks.start(
             engine,
             queue.arn,
@@ -63,17 +71,25 @@ async def act(context: RequestContext, form: Form) -> ActionResult | web.StreamR
             rate,
             allowed,
             wanted,
-            count_max=count or None,
+            confirmed=confirmed,
             is_expiry_removed=which != "all",
+            subscribers=subscribers,
         )
+    path = context.links.to("/moves/task", {"handle": handle, **asked.write()})
+    return ActionResult(" ".join(["The move has started.", *notes]), path)
+
+
+@contextmanager
+def explain_running(what: str) -> Iterator[None]:
+    """Turns the refusal of a second redrive of `what` into BadInput."""
+    try:
+        yield
     except InvalidParameterValue as error:
         if error.text != RUNNING_ALREADY:
             raise
         raise BadInput(
-            f"A redrive of {queue.name} is already running, so no other was started. Wait for it to end, or stop it."
+            f"A redrive of {what} is already running, so no other was started. Wait for it to end, or stop it."
         ) from error
-    path = context.links.to("/moves/task", {"handle": handle, **asked.write()})
-    return ActionResult(" ".join(["The move has started.", *notes]), path)
 
 
 def _read_chosen(form: Form) -> Filter:

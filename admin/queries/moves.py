@@ -1,21 +1,19 @@
 """Finds move tasks, which any node may have started, and says in plain words how each stands."""
 
-import re
 from contextlib import suppress
 
 import msgspec
 
 from cqs.errors import ResourceNotFound, StoreUnavailable
-from cqs.model.limits import MOVE_TASK_MS_MAX
 from cqs.model.queue import Queue
+from cqs.model.topic import KEPT_ACCOUNT
 from cqs.service.moves import tasks as move_tasks
-from cqs.service.moves.runner import TOO_LONG
+from cqs.service.moves.failures import explain_failure
 from cqs.service.moves.table import ACTIVE
-from cqs.service.moves.targets import NO_QUEUE
 from cqs.store.interface import MoveStatus, MoveTask
 
 from ..context import RequestContext
-from ..render.formats import counted, duration
+from ..render.formats import counted
 
 _STATES = {
     MoveStatus.RUNNING: ("running", "flight"),
@@ -24,12 +22,7 @@ _STATES = {
     MoveStatus.FAILED: ("failed", "danger"),
     MoveStatus.COMPLETED: ("done", "good"),
 }
-_BARE_CODES = {
-    NO_QUEUE: "The source queue or the destination was deleted during the move.",
-    TOO_LONG: f"The move did not end within {duration(MOVE_TASK_MS_MAX)}. Start it again to move the rest.",
-}
-_CODE = re.compile(r"\A[\w.]+: ")
-_ONLY_READY = "A redrive takes only the messages that are ready: not those in flight, delayed or already moved."
+_GONE = "Messages may have been deleted or moved first, or may have expired."
 
 
 class Move(msgspec.Struct, frozen=True, kw_only=True):
@@ -50,16 +43,16 @@ class Move(msgspec.Struct, frozen=True, kw_only=True):
 def describe_task(context: RequestContext, task: MoveTask) -> Move:
     """Converts a move task for display. It is "done" only if it has moved something, and all that it expected."""
     status, tone = _STATES[task.status]
-    problem = _BARE_CODES.get(task.failure) or _CODE.sub("", task.failure)
+    problem = explain_failure(task)
     missing = (task.total or 0) - task.moved
     if task.status is MoveStatus.COMPLETED and not task.moved:
-        status, tone, problem = "nothing moved", "flight", f"No message was found to move. {_ONLY_READY}"
+        status, tone, problem = "nothing moved", "flight", f"No message was ready to move. {_GONE}"
     elif task.status is MoveStatus.COMPLETED and missing > 0:
         status, tone = "partly moved", "flight"
-        problem = f"{counted(missing, 'message was', 'messages were')} not found. {_ONLY_READY}"
+        problem = f"{counted(missing, 'message was', 'messages were')} not found. {_GONE}"
     return Move(
         task=task,
-        title=f"{task.source.name} to {task.target_arn.rpartition(':')[2] or 'where each came from'}",
+        title=_write_title(task),
         path=context.links.to("/moves/task", handle=task.handle),
         status=status,
         tone=tone,
@@ -67,11 +60,18 @@ def describe_task(context: RequestContext, task: MoveTask) -> Move:
     )
 
 
+def _write_title(task: MoveTask) -> str:
+    if task.scope and task.scope.is_of_subscription:
+        which = "Kept copies" if task.source.account == KEPT_ACCOUNT else task.source.name
+        return f"{which} to a subscriber of {task.scope.subscription_arns[0].split(':')[5]}"
+    return f"{task.source.name} to {task.target_arn.rpartition(':')[2] or 'where each came from'}"
+
+
 async def find_task(context: RequestContext, handle: str) -> MoveTask:
     """Returns the task of this handle. Raises ResourceNotFound."""
     await refresh_tasks(context)
     task = context.console.engine.moves.get(handle)
-    if task is None or not context.viewer.sees(task.source.account):
+    if task is None or not context.viewer.sees(task.account):
         raise ResourceNotFound("There is no such move, or it ended long ago.")
     return task
 

@@ -5,6 +5,7 @@ import shlex
 from aiohttp import web
 
 from cqs.model.limits import MOVE_TASKS_LISTED_MAX
+from cqs.model.topic import KEPT_ACCOUNT
 from cqs.service.moves.table import source_of
 
 from ..context import RequestContext
@@ -19,7 +20,7 @@ async def show_all(context: RequestContext) -> web.StreamResponse:
     """Lists the account's moves, newest first, running ones before those that have ended."""
     await refresh_tasks(context)
     table = context.console.engine.moves
-    sources = [task.source for task in table.newest() if task.source.account == context.account]
+    sources = [task.source for task in table.newest() if task.account == context.account]
     moves = [describe_task(context, task) for one in sources for task in table.of_source(one, MOVE_TASKS_LISTED_MAX)]
     moves.sort(key=lambda move: (move.is_running, move.task.started_ms), reverse=True)
     return context.page("moves.html", moves=moves[:SHOWN_MAX])
@@ -30,10 +31,14 @@ async def show_task(context: RequestContext) -> web.StreamResponse:
     BadInput, ResourceNotFound."""
     task = await find_task(context, context.query("handle"))
     cancel = ("CancelMessageMoveTask", {"TaskHandle": task.handle})
+    command, is_kept = (
+        f"redrive --cancel {shlex.quote(named(context, task.source_arn))}",
+        task.source.account == KEPT_ACCOUNT,
+    )
     return context.page(
         "move.html",
         move=describe_task(context, task),
-        source=source_of(task, context.console.engine.registry),
+        source=None if is_kept else source_of(task, context.console.engine.registry),
         asked=read_letter_filter(context.query, context.now_ms).write(),
-        snippets=snippets(context, cancel, cqs=f"redrive --cancel {shlex.quote(named(context, task.source_arn))}"),
+        snippets=None if is_kept else snippets(context, cancel, cqs=command),
     )

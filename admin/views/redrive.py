@@ -6,13 +6,15 @@ from aiohttp import web
 
 from cqs.model.limits import MOVE_RATE_MAX
 from cqs.model.queue import Queue
-from cqs.service import counts, matches
+from cqs.service import counts
+from cqs.service.moves.scope import preview
 
 from ..context import RequestContext
+from ..forms.confirmed import write_confirmed
 from ..forms.letter_filter import read_letter_filter
 from ..forms.parse import BadInput
 from ..forms.queue import to_arn
-from ..queries.moves import find_running
+from ..queries.moves import find_running, refresh_tasks
 
 NEEDED = {
     "all": ("StartMessageMoveTask",),
@@ -32,8 +34,8 @@ async def confirm(context: RequestContext) -> web.StreamResponse:
     target = find_target(context, queue, context.query("target").strip())
     if target is None and wanted.source == "":
         raise BadInput("These messages were sent directly, so they have no queue to return to. Fill in Redrive to.")
-    held = await counts.count(engine, queue)
-    everything = matches.Matches(held.ready, held.ready, is_whole=True)
+    await refresh_tasks(context)
+    held, shown = await counts.count(engine, queue), await preview(engine, queue, wanted.to_filter())
     return context.page(
         "confirm_redrive.html",
         queue=queue,
@@ -43,7 +45,9 @@ async def confirm(context: RequestContext) -> web.StreamResponse:
         target=target,
         held=held,
         running=await find_running(context, queue),
-        matches=everything if which == "all" else await matches.count(engine, queue, wanted.matches, wanted),
+        matches=shown.matches,
+        stopped=shown.stopped,
+        confirmed=write_confirmed(shown),
         pauses=describe_pauses(context, queue, list_targets(context, queue, target, wanted.source)),
         rate_max=MOVE_RATE_MAX,
         back=context.links.queue(queue, "dead-letters", **wanted.write()),

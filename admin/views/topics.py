@@ -14,6 +14,7 @@ from cqs.service.topics import topics
 from cqs.service.webhooks import policy
 
 from ..context import RequestContext
+from ..forms.confirmed import write_confirmed
 from ..forms.edits import keep_shown, write_shown
 from ..forms.message import KINDS, typed_attributes
 from ..forms.parse import Form
@@ -107,17 +108,20 @@ async def show_kept(context: RequestContext) -> web.StreamResponse:
     Errors of `Recovery` pass through."""
     topic = (await find_topic(context, *READING)).topic
     subscription, kept, dead, problem = topic.find_subscription(context.query("id")), None, None, ""
+    confirmed: dict[str, object] = {}
     if subscription is not None:
         recovery = build_recovery(context, topic, subscription)
+        confirmed = write_confirmed(await recovery.preview(is_dead_letters=False))
         kept = await recovery.peek(ids.parse(context.query("after")), PAGE_SIZE)
         if subscription.dead_letter_arn and context.may("RedriveSubscription"):
             try:
-                dead = await recovery.count_dead_letters()
+                if letters := await recovery.preview(is_dead_letters=True):
+                    dead, confirmed = letters.matches, confirmed | write_confirmed(letters, "dead_")
             except CqsError as error:
                 problem = str(error)
     after = ids.text_of(kept.after) if kept and kept.after else ""
     values = {"subscription": subscription, "kept": kept, "after": after, "dead": dead, "dead_problem": problem}
-    return _page(context, "kept.html", _EMPTY, None, topic, **values)
+    return _page(context, "kept.html", _EMPTY, None, topic, confirmed=confirmed, **values)
 
 
 async def show_publish(

@@ -308,10 +308,10 @@ class Coherence:
             registry_sync=registry_sync,
             entries=entries,
             epochs=epochs,
-            expiry=expiry,
             filler=filler,
             updates=updates,
             idle=idle,
+            read_pool_sequence=read_pool_sequence,
         )
         self.archive = Archive(
             shared,
@@ -320,16 +320,8 @@ class Coherence:
             transfer=self.transfer,
             updates=updates,
             write_path=self.write_path,
-            read_pool_sequence=read_pool_sequence,
         )
-        self.dead_letters = DeadLetters(
-            shared,
-            entries=entries,
-            expiry=expiry,
-            transfer=self.transfer,
-            retries=retries,
-            read_pool_sequence=read_pool_sequence,
-        )
+        self.dead_letters = DeadLetters(shared, entries=entries, expiry=expiry, transfer=self.transfer, retries=retries)
 
     def build_loops(self) -> list[Loop]:
         """Returns the background work that every engine runs."""

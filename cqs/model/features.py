@@ -120,6 +120,14 @@ MOVE_SCOPES = Feature(
      "Filter.since_ms", "Filter.until_ms", "Filter.search", "Filter.json_path", "Filter.json_value", "Filter.shape",
      "Filter.error", "MoveScope.count_max", "MoveScope.is_expiry_removed", "MoveTask.expiries_removed"),
 )  # fmt: skip
+CUTOFFS = Feature(
+    "cutoffs", "Exact cutoffs of redrives need", 1, False,
+    ("MoveScope.cutoff", "MoveTask.stayed", "MoveTask.skipped"), is_guarded=False,
+)  # fmt: skip
+SUBSCRIPTION_MOVES = Feature(
+    "subscription moves", "Redrives of a subscription's messages need", 1, False,
+    ("MoveScope.subscription_arns", "MoveScope.is_of_subscription", "MoveTask.owner"),
+)  # fmt: skip
 
 FEATURES = tuple(one for one in list(globals().values()) if isinstance(one, Feature))
 NAMES = tuple(one.name for one in FEATURES)

@@ -42,7 +42,8 @@ class RedriveSubscriptionRequest(Shape, frozen=True, kw_only=True, gc=False):
 
 
 class RedriveSubscriptionResult(Output, frozen=True, kw_only=True, gc=False):
-    """Counts what became of one page of copies. `reason` is that of the first copy that was refused again."""
+    """Counts the copies sent since the last call. The last result also counts those that stay, and gives the reason of
+    the first one."""
 
     sent: int
     refused: int

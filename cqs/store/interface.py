@@ -228,9 +228,15 @@ class MoveScope(msgspec.Struct, frozen=True):
     count: int | None
     """How many matched when the task began; None if there were too many messages to count."""
     count_max: int | None = None
-    """The most messages to move: as many as the user was shown."""
+    """The most messages to move."""
     is_expiry_removed: bool = False
     """Whether a job that goes to a pool loses an expiry that has passed, so that it runs."""
+    cutoff: str = ""
+    """The text of a `Cutoff`, which is more exact than `end_id`."""
+    subscription_arns: tuple[str, ...] = ()
+    """The subscriptions to which the task returns their undelivered copies."""
+    is_of_subscription: bool = False
+    """Whether the task moves only the copies of its one subscription."""
 
 
 class MoveTask(msgspec.Struct, frozen=True, kw_only=True):
@@ -250,11 +256,21 @@ class MoveTask(msgspec.Struct, frozen=True, kw_only=True):
     status: MoveStatus = MoveStatus.RUNNING
     moved: int = 0
     to_move: int = 0
-    """0 if the task has a scope, so a version that does not know scopes ends the task without moving anything."""
+    """How many messages a task moves that was stored without a scope."""
     scope: MoveScope | None = None
     expiries_removed: int = 0
+    stayed: int = 0
+    """How many chosen messages could not be moved. It is set when the task ends, like `skipped`."""
+    skipped: int = 0
+    """How many messages the task has examined that were not chosen."""
     failure: str = ""
     started_ms: int
+    owner: str = ""
+    """The account that sees the task, if the source is one of the server's own queues."""
+
+    @property
+    def account(self) -> str:
+        return self.owner or self.source.account
 
     @property
     def total(self) -> int | None:

@@ -9,13 +9,13 @@ from html import unescape
 
 import pytest
 
-from cqs.service.moves.runner import step
 from tests.console.dead_letter_helpers import DEAD, bodies, move_ended, post_redrive
 from tests.console.forms import read_form
 from tests.console.hostile import let_through
 from tests.console.pages import JOBS
 from tests.protocol.extension_calls import Jobs
 from tests.protocol.world import make_world
+from tests.support.moves import step
 
 pytestmark = pytest.mark.slow
 KEY = {"attribute_name": "cqs.key", "attribute_type": "String", "attribute_value": "k"}

@@ -6,10 +6,10 @@ import pytest
 
 from cqs.errors import InvalidParameterValue
 from cqs.service.moves import tasks
-from cqs.service.moves.runner import step
 from tests.console.dead_letter_helpers import DEAD, bodies, move_ended, post_redrive
 from tests.console.desk import make_desk
 from tests.console.message_helpers import there
+from tests.support.moves import step
 from tests.unit.service.moves.dead_letters import bury, carry_out, one_pair, with_dead_letters
 
 pytestmark = pytest.mark.slow
@@ -77,7 +77,7 @@ async def test_another_node_shows_a_redrive_until_it_ends(nodes):
 
 
 @pytest.mark.parametrize("which", KINDS)
-@pytest.mark.parametrize(("held", "told"), [(8, "nothing moved"), (3, "5 of 8 moved partly moved")])
+@pytest.mark.parametrize(("held", "told"), [(8, "0 of 8 moved failed"), (3, "5 of 8 moved failed")])
 async def test_a_redrive_that_finds_too_little_is_not_done(desk, which, held, told):
     _, dead = await one_pair(desk.bench, *LETTERS)
     started = await redrive(desk, dead, which)
@@ -87,8 +87,18 @@ async def test_a_redrive_that_finds_too_little_is_not_done(desk, which, held, to
 
     page, listed = await reload(desk, started), await desk.get("/moves")
     assert told in page.words
-    assert "takes only the messages that are ready" in page.words
+    assert f"{held} messages stayed. A redrive takes no message that is in flight" in page.words
     assert "badge good" not in page.text + listed.text
+
+
+async def test_a_redrive_says_that_its_messages_were_deleted_first(desk):
+    _, dead = await one_pair(desk.bench, *LETTERS)
+    started = await redrive(desk, dead, "all")
+    await desk.bench.engine.coherence.write_path.delete(dead, [(await desk.bench.stored(dead))[0].address])
+
+    await move_ended(desk)
+
+    assert "7 of 8 moved partly moved" in (await reload(desk, started)).words
 
 
 async def test_a_letter_without_a_source_is_named_and_the_others_go(desk, monkeypatch):

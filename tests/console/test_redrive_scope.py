@@ -8,7 +8,6 @@ import pytest
 
 from cqs.service import tags
 from cqs.service.message_rules import MessageInput
-from cqs.service.moves.runner import step
 from cqs.service.send import send_batch
 from cqs.store.interface import MoveStatus
 from tests.console.dead_letter_helpers import DEAD, bodies, move_ended, post_redrive
@@ -16,6 +15,7 @@ from tests.console.forms import read_form
 from tests.console.message_helpers import ORDERS, ids
 from tests.console.topic_helpers import make_topic
 from tests.support.engine import ACCOUNT
+from tests.support.moves import step
 from tests.unit.service.moves.dead_letters import bury, one_pair
 
 pytestmark = pytest.mark.slow
@@ -155,4 +155,18 @@ async def test_only_the_dead_letters_of_a_subscription_are_counted(desk):
 
     assert "Redrive 2 dead letters" in (await desk.get(f"/t/{ACCOUNT}/events/kept{query}")).words
     done = await desk.post(f"/t/{ACCOUNT}/events/redrive{query}&source=dead-letters")
-    assert "2 copies sent. orders is paused" in done.words
+    assert "The move has started. orders is paused" in done.words
+    assert (await move_ended(desk)).moved == 2
+
+
+async def test_messages_that_arrive_after_the_count_are_not_moved(desk):
+    orders, _ = await one_pair(desk.bench, *"abcde")
+    page = await desk.get(f"{DEAD}/redrive")
+    for _ in range(2):
+        await bury(desk.bench, orders, *["later"] * 10)
+
+    await desk.post(f"{DEAD}/redrive", read_form(page, "redrive"))
+
+    task = await move_ended(desk)
+    assert "Redrive 5 messages" in page.words
+    assert (task.status, task.total, await bodies(desk, "orders")) == (MoveStatus.COMPLETED, 5, list("abcde"))

@@ -10,6 +10,7 @@ from cqs.model.identity import Role
 from cqs.model.queue import QueueName
 from cqs.service import queues
 from cqs.service.topics import topics
+from tests.console.dead_letter_helpers import move_ended
 from tests.console.desk import make_desk
 from tests.console.hostile import PLAIN_TEXTS, let_through
 from tests.console.topic_helpers import EVENTS, OTHER, RAW, make_topic, write_policy
@@ -215,7 +216,11 @@ async def test_the_overview_names_a_subscription_that_cannot_deliver_and_its_cop
     assert await desk.bench.stored(closed) == []
 
     await queues.change_settings(engine, closed, {"policy": write_policy("Allow", "sqs:SendMessage")})
-    assert "1 copy sent, 1 refused again" in (await desk.post(f"{EVENTS}/redrive{query}")).words
+    await desk.post(f"{EVENTS}/redrive{query}")
+    assert "already running" in (await desk.post(f"{EVENTS}/redrive{query}")).words
+    task = await move_ended(desk)
+    assert "Kept copies to a subscriber of events failed 1 of 2" in (await desk.get("/moves")).words
+    assert "was refused by closed" in task.failure
     assert await desk.bench.bodies(closed) == ["<b>tea</b>"]
 
 

@@ -11,6 +11,7 @@ from cqs.node.statistics import Sampler
 from cqs.service.message_rules import MessageInput
 from cqs.service.send import send_batch
 from cqs.service.topics import topics
+from tests.console.dead_letter_helpers import move_ended
 from tests.console.desk import make_desk
 from tests.console.hostile import let_through
 from tests.console.topic_helpers import EVENTS, OTHER, RAW, make_topic, write_policy
@@ -147,8 +148,11 @@ async def test_kept_copies_and_dead_letters_are_queued_again(desk):
     assert "1 kept" in (await desk.get(EVENTS)).words
     assert f"{FAILURE} tea" in (await desk.get(f"{EVENTS}/kept?id={webhook.id}")).words
     for source in ("", "dead-letters"):
-        page = await desk.post(f"{EVENTS}/redrive?id={webhook.id}&source={source}")
-        assert "1 copy queued for the webhook" in page.words
+        for is_stopped in (True, False):
+            await desk.post(f"{EVENTS}/redrive?id={webhook.id}&source={source}")
+            if is_stopped:
+                await desk.post("/moves/task/stop", {"handle": engine.moves.active()[0].handle})
+            assert (await move_ended(desk)).moved == (0 if is_stopped else 1)
 
     assert (await count_backlog(engine, topic, webhook), await desk.bench.stored(dead)) == (2, [])
 

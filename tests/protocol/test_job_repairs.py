@@ -8,12 +8,12 @@ import pytest
 
 from cqs.cli.transfer.copying import to_import_entry
 from cqs.model.limits import MESSAGE_SIZE_MAX
-from cqs.service.moves import runner as move_runner
 from cqs.service.pools import cancel as cancelling
 from cqs.shapes.extensions import PeekedMessage
 from tests.protocol.extension_calls import HOUR_MS, Jobs, to_wire
 from tests.protocol.stalling import stall
 from tests.protocol.world import make_world
+from tests.support.moves import step
 from tests.support.waiting import eventually
 
 
@@ -50,7 +50,7 @@ async def move(jobs, target="jobs"):
     task = await jobs.call("StartMessageMoveTask", SourceArn=source, DestinationArn=destination)
     jobs.bench.clock.advance_ms(1_000)
     for _ in ("moves", "ends"):
-        await move_runner.step(jobs.bench.engine, task["TaskHandle"])
+        await step(jobs.bench.engine, task["TaskHandle"])
 
 
 async def copy(jobs, messages, target):

@@ -1,6 +1,9 @@
 """Serves StartMessageMoveTask, CancelMessageMoveTask, ListMessageMoveTasks, and the extension RedriveMessages."""
 
+from functools import partial
+
 from cqs.api.actions.extensions import parse_filter
+from cqs.api.actions.sns.kept import build_recovery
 from cqs.api.context import Context
 from cqs.api.peer_names import translate_arn
 from cqs.api.request import is_from_command
@@ -9,7 +12,8 @@ from cqs.model import limits
 from cqs.model.message_filter import Filter
 from cqs.model.queue import Queue
 from cqs.service.moves import tasks as move_tasks
-from cqs.service.moves.targets import NO_QUEUE, NO_SOURCE
+from cqs.service.moves.failures import NO_QUEUE, NO_SOURCE
+from cqs.service.topics.recovery import list_subscribers
 from cqs.shapes.extensions import RedriveMessagesRequest, RedriveMessagesResult
 from cqs.shapes.move_tasks import (
     CancelMessageMoveTaskRequest,
@@ -25,7 +29,8 @@ from cqs.store.interface import MoveStatus, MoveTask
 
 async def start_message_move_task(context: Context, request: StartMessageMoveTaskRequest) -> StartMessageMoveTaskResult:
     """Starts moving the messages of a dead-letter queue in the background. Also requires the permissions for what the
-    task does (`move_tasks.list_permissions`)."""
+    task does (`move_tasks.list_permissions`). As on AWS, the dead letters of subscriptions do not go back, unless the
+    caller is `cqs redrive`."""
     return StartMessageMoveTaskResult(task_handle=await _start(context, request, None))
 
 
@@ -55,7 +60,14 @@ async def _start(
     rate = _within(
         "MaxNumberOfMessagesPerSecond", request.max_number_of_messages_per_second, limits.MOVE_RATE_MAX, absent=0
     )
-    return await move_tasks.start(context.engine, source_arn, target_arn, rate, allowed, wanted)
+    subscribers = []
+    if source and (wanted is not None or is_from_command(context.head)) and not context.engine.tuning.is_strict:
+        subscribers = await list_subscribers(
+            context.engine, source, None if target_arn else partial(build_recovery, context)
+        )
+    return await move_tasks.start(
+        context.engine, source_arn, target_arn, rate, allowed, wanted, subscribers=subscribers
+    )
 
 
 async def cancel_message_move_task(

@@ -11,7 +11,7 @@ the same message, and so may the repeat of a delete whose node died half-way.
 """
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -27,7 +27,7 @@ from cqs.coherence.paths.write_path import WritePath
 from cqs.coherence.queues.registry_sync import RegistrySync
 from cqs.coherence.shared import Mechanism
 from cqs.errors import CqsError, OutcomeUnknown, QueueDoesNotExist, ServiceUnavailable
-from cqs.model.message import Attribute, Message
+from cqs.model.message import Message
 from cqs.model.queue import Queue, QueueName
 from cqs.store.interface import Move, TargetGone
 from cqs.util.coalescer import SerialCoalescer
@@ -53,7 +53,6 @@ class Archive(Mechanism):
     transfer: Transfer
     updates: CacheUpdates
     write_path: WritePath
-    read_pool_sequence: Callable[[Sequence[Attribute]], int]
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -144,13 +143,9 @@ class Archive(Mechanism):
     def _build(self, queue: Queue, target: Queue, message: Message) -> Move:
         kept = replace(
             message,
-            address=self.shared.addresses.next(self.store.partition_count),
-            moved_id=message.message_id,
             source_arn=queue.arn,
             sent_ms=self.clock.now_ms(),
             visible_ms=0,
-            invocation=None,
-            sequence=self.read_pool_sequence(message.attributes) if target.pool else 0,
             dedup_id=message.message_id if queue.settings.is_fifo else message.dedup_id,
         )
-        return Move(message.address, kept)
+        return self.transfer.plan(target, kept)

@@ -6,7 +6,7 @@ keeps its sent time, so that retention keeps counting (SQS), unless the queue de
 worker has rejected it.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from msgspec.structs import replace
@@ -18,7 +18,7 @@ from cqs.coherence.retention.expiry import Expiry
 from cqs.coherence.retries.interface import Retries
 from cqs.coherence.shared import Mechanism
 from cqs.model.dead_letter_reason import Failure
-from cqs.model.message import Attribute, Message
+from cqs.model.message import Message
 from cqs.model.queue import Queue
 from cqs.store.interface import Move
 
@@ -33,7 +33,6 @@ class DeadLetters(Mechanism):
     expiry: Expiry
     transfer: Transfer
     retries: Retries
-    read_pool_sequence: Callable[[Sequence[Attribute]], int]
 
     async def move(
         self, queue: Queue, target: Queue, dead: Sequence[Received | Entry], failures: Mapping[int, Failure]
@@ -66,15 +65,11 @@ class DeadLetters(Mechanism):
         dead = replace(
             message,
             attributes=attributes,
-            sequence=self.read_pool_sequence(attributes) if target.pool else 0,
-            address=self.shared.addresses.next(self.store.partition_count),
-            moved_id=message.message_id,
             source_arn=queue.arn,
-            invocation=None,
             visible_ms=message.visible_ms if keeps_delay else 0,
             sent_ms=self.clock.now_ms() if is_renewed else message.sent_ms,
             dedup_id=message.message_id if is_fifo else message.dedup_id,
             earlier_receives=message.earlier_receives + last.receive_count,
             earlier_first_ms=message.earlier_first_ms or last.first_receive_ms,
         )
-        return Move(message.address, dead)
+        return self.transfer.plan(target, dead)

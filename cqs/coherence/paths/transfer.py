@@ -22,13 +22,13 @@ source. Each purge starts a new generation of a queue, and a message moved to an
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Collection, Sequence
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
 import msgspec
 
-from cqs.cache.interface import Entry, Outcome, Received, Residency, State, Taken, TakeRequest, Ticket
+from cqs.cache.interface import Entry, Outcome, Received, State, Ticket
 from cqs.coherence.entries import Entries
 from cqs.coherence.evidence.intents import Intents
 from cqs.coherence.evidence.missing import MissingMessages
@@ -38,12 +38,11 @@ from cqs.coherence.paths import pop_path
 from cqs.coherence.paths.shard_router import split_by_shard
 from cqs.coherence.queues.activity import Activity
 from cqs.coherence.queues.registry_sync import RegistrySync
-from cqs.coherence.retention.expiry import Expiry
 from cqs.coherence.shared import Mechanism
 from cqs.coherence.state.epochs import Epochs, ObservedEpoch
 from cqs.coherence.state.idle import IdleQueues
-from cqs.errors import CacheUnavailable, OutcomeUnknown, QueueDoesNotExist
-from cqs.model.message import Message
+from cqs.errors import CacheUnavailable, CqsError, OutcomeUnknown, QueueDoesNotExist
+from cqs.model.message import Attribute, Message
 from cqs.model.queue import Queue
 from cqs.model.sharding.routing import find_shard
 from cqs.model.sharding.shard import shard_of
@@ -51,12 +50,12 @@ from cqs.store.interface import READ_AT_ONCE, Move, Wanted
 from cqs.telemetry.audit.intent import Intent
 from cqs.util.loops import retry_forever
 
-IN_FLIGHT_AT_ONCE = 1_000
+ENTRIES_AT_ONCE = 1_000
 PART_BYTES = 1 << 20
 MOVERS_MAX = 4
 POP_POLL_S = 0.25
 HOLD_MS = 60_000
-"""How long a message that was moved stays hidden in its source if the node that is to remove it dies, too."""
+"""How long a message stays hidden in its source if the node that moves it, or is to remove it, dies."""
 Report = Callable[[Queue, Queue, Sequence[tuple[int, Message]]], None]
 """Hears of moved messages, as `EventListener.moved` does."""
 
@@ -80,39 +79,50 @@ class Transfer(Mechanism):
     registry_sync: RegistrySync
     entries: Entries
     epochs: Epochs
-    expiry: Expiry
     filler: Filler
     updates: CacheUpdates
     idle: IdleQueues
+    read_pool_sequence: Callable[[Sequence[Attribute]], int]
 
     def __post_init__(self) -> None:
         super().__post_init__()
         self.movers = asyncio.Semaphore(MOVERS_MAX)
         """Limits concurrent moves, and so their memory. It is held while contents are read and moved."""
 
-    async def take(self, source: Queue, request: TakeRequest) -> Taken:
-        """Takes messages to be moved, only from a ready cache and without storing their leases. Expired ones are being
-        deleted."""
+    async def take(self, source: Queue, addresses: Sequence[int]) -> tuple[dict[int, int], set[int]]:
+        """Hides messages of a shard from its consumers for HOLD_MS, without storing their leases. Returns the messages
+        that may be moved, each with the number of its lease, and the addresses of those that were hidden already. A
+        message beyond the cache's window gets no lease, and the number 0. A deleted message is in neither result."""
         await self.idle.activate(source)
-        taken = await self.cache.take(
-            shard_of(source), msgspec.structs.replace(request, pool_version=source.pool_version)
-        )
-        if taken.is_outdated:
-            taken = await self.filler.reconfigure_and_take(source, request)
-        if taken.residency is not Residency.READY:
+        numbers = await self.cache.take_chosen(shard_of(source), addresses, HOLD_MS)
+        if numbers is None:
             self.filler.start(source)
             raise CacheUnavailable(f"{source.name} is being filled")
-        if taken.revealed:
-            self.waiters.wake(source.uid, taken.revealed, source.shard)
-            self.listener.revealed(source, taken.revealed)
-        self.expiry.schedule(source, taken.expired)
-        return taken
+        found = list(zip(addresses, numbers, strict=True))
+        taken = {address: number for address, number in found if number}
+        try:
+            if uncached := [address for address, number in found if number is None]:
+                taken |= dict.fromkeys(await self.store.filter_stored(source, uncached), 0)
+        except CqsError:
+            await self.release(source, taken)
+            raise
+        return taken, {address for address, number in found if number == 0}
 
-    async def release(self, source: Queue, received: Collection[Received]) -> None:
+    async def release(self, source: Queue, taken: Mapping[int, int]) -> None:
         """Makes messages ready again that were taken and not moved."""
-        if received:
-            count = await self.cache.give_back(shard_of(source), [one.ticket for one in received])
-            self.waiters.wake(source.uid, count, source.shard)
+        if tickets := [Ticket(address, number) for address, number in taken.items() if number]:
+            self.waiters.wake(source.uid, await self.cache.give_back(shard_of(source), tickets), source.shard)
+
+    def plan(self, target: Queue, message: Message, *, keeps_id: bool = True) -> Move:
+        """Returns the move of a message to a new address in the target. Call it in the order of the messages."""
+        moved = msgspec.structs.replace(
+            message,
+            address=self.shared.addresses.next(self.store.partition_count),
+            moved_id=message.message_id if keeps_id else None,
+            sequence=self.read_pool_sequence(message.attributes) if target.pool else 0,
+            invocation=None,
+        )
+        return Move(message.address, moved)
 
     async def read_contents(self, source: Queue, received: Sequence[Received | Entry]) -> AsyncIterator[list[Message]]:
         """Yields the messages of a take, in its order, in parts that end once they have PART_BYTES. Those that are no
@@ -198,7 +208,7 @@ class Transfer(Mechanism):
         """
         visible_ms, held = 0, list[tuple[Queue, list[Ticket]]]()
         for shard in source.list_readable():
-            async for page in self.scan_in_flight(shard):
+            async for page in self._scan_in_flight(shard):
                 stored = await self.store.filter_stored(shard, [entry.address for entry in page])
                 visible_ms = max([visible_ms, *(entry.visible_ms for entry in page if entry.address in stored)])
                 gone = [entry.address for entry in page if entry.address not in stored]
@@ -214,11 +224,26 @@ class Transfer(Mechanism):
             await self.updates.remove(shard, [ticket.address for ticket in tickets])
         return visible_ms
 
-    async def scan_in_flight(self, source: Queue) -> AsyncIterator[list[Entry]]:
+    async def remove_vanished(self, source: Queue, end: int) -> None:
+        """Reports the ready messages below the address `end` that a shard's cache has and the store lacks, and removes
+        them. One that a pop has taken meanwhile is left to it."""
+        shard, after = shard_of(source), None
+        while True:
+            page = await self.cache.peek(shard, State.READY, after, ENTRIES_AT_ONCE)
+            addresses = [entry.address for entry in page.entries if entry.address < end]
+            stored = await self.store.filter_stored(source, addresses) if addresses else set[int]()
+            if gone := [address for address in addresses if address not in stored]:
+                gone = [one.address for one in await self.cache.lookup(shard, gone) if one and one.state is State.READY]
+                self.missing.report(source, gone)
+                await self.updates.remove(source, gone)
+            if (after := page.after) is None or after >= end:
+                return
+
+    async def _scan_in_flight(self, source: Queue) -> AsyncIterator[list[Entry]]:
         """Yields the cache's entries of a shard's messages in flight, page by page."""
         after: int | None = None
         while True:
-            page = await self.cache.peek(shard_of(source), State.IN_FLIGHT, after, IN_FLIGHT_AT_ONCE)
+            page = await self.cache.peek(shard_of(source), State.IN_FLIGHT, after, ENTRIES_AT_ONCE)
             if page.entries:
                 yield page.entries
             if (after := page.after) is None:

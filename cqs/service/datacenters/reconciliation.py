@@ -37,16 +37,14 @@ from cqs.errors import (
     UnsupportedOperation,
 )
 from cqs.model import ids
-from cqs.model.message import Message
 from cqs.model.queue import Queue, QueueName
 from cqs.service import queue_rules, queue_update
 from cqs.service.datacenters import queue_merge
 from cqs.service.datacenters.change_log import share, write_logged
 from cqs.service.engine import Engine
-from cqs.service.pools import rules as pool_rules
 from cqs.service.queues import draw_uid
 from cqs.store.global_store import GlobalStore, QueueChange
-from cqs.store.interface import READ_AT_ONCE, Move, Stored
+from cqs.store.interface import READ_AT_ONCE, Stored
 from cqs.telemetry.audit.faults import PARTITION
 from cqs.util.aio import run_concurrently
 from cqs.util.failures import isolate, report_progress
@@ -207,7 +205,7 @@ class _Name:
                     addresses = [one.address for one in found[first : first + READ_AT_ONCE]]
                     if messages := await self.store.read(orphan, addresses):
                         target = await self._find_target()
-                        await transfer.move(orphan, target, [self._build_move(target, one) for one in messages])
+                        await transfer.move(orphan, target, [transfer.plan(target, one) for one in messages])
                         count += len(messages)
                 report_progress()
         return count
@@ -227,12 +225,3 @@ class _Name:
         if self.present is None or not await self.engine.coherence.registry_sync.is_current(self.present):
             raise ServiceUnavailable("The queue was purged or deleted meanwhile.")
         return self.present
-
-    def _build_move(self, target: Queue, message: Message) -> Move:
-        """Gives an orphaned message a new address in the target. The message keeps its id, its age and its delay."""
-        address = self.engine.addresses.next(self.engine.store.partition_count)
-        sequence = pool_rules.read_sequence(message.attributes) if target.pool else 0
-        return Move(
-            message.address,
-            replace(message, address=address, sequence=sequence, moved_id=message.message_id, invocation=None),
-        )

@@ -37,7 +37,7 @@ class MoveTable:
     def __init__(self) -> None:
         self._tasks: dict[str, MoveTask] = {}
         self._of_source: dict[QueueName, list[str]] = {}
-        self._starting: dict[QueueName, None] = {}
+        self._starting: dict[QueueName, MoveTask] = {}
         self.changed = asyncio.Event()
         """Set when the runner should look for work again."""
         self.is_loaded = False
@@ -91,22 +91,22 @@ class MoveTable:
         return [self._tasks[handles[0]] for handles in self._of_source.values() if handles]
 
     @contextlib.contextmanager
-    def starting(self, source: QueueName) -> Iterator[None]:
+    def starting(self, task: MoveTask) -> Iterator[None]:
         """Reserves the source's single slot while a task is started. Raises InvalidParameterValue if it is taken,
         OverLimit if the account has too many active tasks."""
-        busy = [task.source for task in self.active()] + list(self._starting)
-        if source in busy:
+        busy = [*self.active(), *self._starting.values()]
+        if any(other.source == task.source for other in busy):
             raise InvalidParameterValue(RUNNING_ALREADY)
-        if sum(other.account == source.account for other in busy) >= limits.MOVE_TASKS_ACTIVE_MAX:
+        if sum(other.account == task.account for other in busy) >= limits.MOVE_TASKS_ACTIVE_MAX:
             raise OverLimit(
                 f"There are {limits.MOVE_TASKS_ACTIVE_MAX} active message move tasks, the maximum. Wait for "
                 "one to end, or cancel one."
             )
-        self._starting[source] = None
+        self._starting[task.source] = task
         try:
             yield
         finally:
-            del self._starting[source]
+            del self._starting[task.source]
 
     def wake_runner(self) -> None:
         """Makes the runner look for work again."""

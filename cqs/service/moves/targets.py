@@ -1,55 +1,88 @@
-"""Finds the queue to which a move task sends each message, and keeps track of the messages that can go nowhere."""
+"""Finds the queue to which a move task sends each message, and keeps track of the messages that must stay."""
 
+from collections.abc import Sequence
+
+from cqs.errors import SqsError
 from cqs.model.message import Message
 from cqs.model.queue import Queue
 from cqs.service.engine import Engine
+from cqs.service.moves.failures import NO_QUEUE, NO_SOURCE
+from cqs.service.topics.undelivered import Subscriber, find_owner
 from cqs.store.interface import MoveTask
 from cqs.util.plural import counted
 
-NO_QUEUE = "AWS.SimpleQueueService.NonExistentQueue"
-NO_SOURCE = "CouldNotDetermineMessageSource"
+_NAME_ONE, _FIX = "Name a destination to move", "Remove the cause, and repeat the redrive to move"
+
+
+class _Refused(Exception):
+    """Says why a message can't go to its queue."""
+
+    def __init__(self, code: str, why: str, cure: str = _NAME_ONE) -> None:
+        self.code, self.why, self.cure = code, why, cure
 
 
 class Targets:
-    """Chooses the targets of messages, which it must get in their order. A message without a target stays, and so do
-    the later messages of its FIFO group."""
+    """Chooses the targets of messages, which it must get in their order. If a message of a FIFO group stays, so do the
+    later ones of that group."""
 
     def __init__(self) -> None:
+        self.subscribers: Sequence[Subscriber] = ()
+        """The subscriptions to which the task returns their undelivered copies."""
         self.stayed = 0
-        self._first_reason = ""
-        self._stuck_groups: set[str | None] = set()
+        self._first_reason = self._cure = ""
+        self._stuck_groups: set[tuple[str, str | None]] = set()
+        """Each with the ARN of the FIFO queue that keeps its order."""
 
     @property
     def failure(self) -> str:
         """Names the first message that stayed, the reason and the cure; "" if none has stayed."""
         if not self.stayed:
             return ""
-        cure = "it" if self.stayed == 1 else "them"
-        return f"{self._first_reason} {counted(self.stayed, 'message')} stayed. Name a destination to move {cure}."
+        which = "it" if self.stayed == 1 else "them"
+        return f"{self._first_reason} {counted(self.stayed, 'message')} stayed. {self._cure} {which}."
 
-    def choose(self, engine: Engine, task: MoveTask, source: Queue, message: Message) -> Queue | None:
-        """Returns the message's target, or None if it must stay."""
-        if message.group not in self._stuck_groups:
-            arn = task.target_arn or message.source_arn or ""
-            target = engine.registry.of_arn(arn)
-            if not (reason := _explain_refusal(task, source, target, arn, message)):
-                return target
-            self._first_reason = self._first_reason or reason
-            if source.settings.is_fifo:
-                self._stuck_groups.add(message.group)
+    async def choose(
+        self, engine: Engine, task: MoveTask, source: Queue, message: Message
+    ) -> tuple[Queue, Message] | None:
+        """Returns the message's target, and the message as that takes it. Returns None if the message must stay. Raises
+        as `queues.create`."""
+        owner = find_owner(self.subscribers, source, message) if self.subscribers else None
+        if owner is None:
+            target = engine.registry.of_arn(task.target_arn or message.source_arn or "")
+        else:
+            target = await owner.find_queue(engine)
+        ordered = [(one.arn, message.group) for one in (source, target) if one and one.settings.is_fifo]
+        if self._stuck_groups.isdisjoint(ordered):
+            try:
+                if owner is None:
+                    return _check_target(task, source, target, message), message
+                return _restore(engine, owner, target, message)
+            except _Refused as refusal:
+                if not self.stayed:
+                    self._first_reason = f"{refusal.code}: Message {message.message_id} {refusal.why}."
+                    self._cure = refusal.cure
+                self._stuck_groups.update(ordered)
         self.stayed += 1
         return None
 
 
-def _explain_refusal(task: MoveTask, source: Queue, target: Queue | None, arn: str, message: Message) -> str:
-    """Returns why the message can't go to the queue of this ARN, or "" if it can."""
+def _check_target(task: MoveTask, source: Queue, target: Queue | None, message: Message) -> Queue:
+    arn = task.target_arn or message.source_arn or ""
     name = arn.rpartition(":")[2]
     if not arn:
-        code, why = NO_SOURCE, f"was sent directly to {source.name}, so it has no queue to return to"
-    elif target is None or target.key == source.key or target.settings.is_fifo != source.settings.is_fifo:
-        code, why = NO_QUEUE, f"belongs in {name}, which does not exist or can't take it"
-    elif task.allowed_arns is not None and target.arn not in task.allowed_arns:
-        code, why = "AccessDenied", f"came from {name}, to which this task may not send"
-    else:
-        return ""
-    return f"{code}: Message {message.message_id} {why}."
+        raise _Refused(NO_SOURCE, f"was sent directly to {source.name}, so it has no queue to return to")
+    if target is None or target.key == source.key or target.settings.is_fifo != source.settings.is_fifo:
+        raise _Refused(NO_QUEUE, f"belongs in {name}, which does not exist or can't take it")
+    if task.allowed_arns is not None and target.arn not in task.allowed_arns:
+        raise _Refused("AccessDenied", f"came from {name}, to which this task may not send")
+    return target
+
+
+def _restore(engine: Engine, owner: Subscriber, target: Queue | None, message: Message) -> tuple[Queue, Message]:
+    name = owner.subscription.endpoint.rpartition(":")[2]
+    if target is None:
+        raise _Refused(NO_QUEUE, f"belongs in {name}, which does not exist", _FIX)
+    try:
+        return target, owner.restore(engine, target, message)
+    except SqsError as error:
+        raise _Refused("Refused", f"was refused by {name}: {str(error).removesuffix('.')}", _FIX) from error

@@ -1,9 +1,9 @@
-"""Starts, lists and cancels move tasks. A move task moves the messages of a dead-letter queue or an archive, its
-source, back to their queues or to another queue, in the background. A task with a scope moves only those that match.
+"""Starts, lists and cancels move tasks. Every redrive that a user starts is a move task. It moves messages of its
+source in the background: back to their queues or subscribers, or to another queue. A source has one task at a time.
 
-              start                     nothing ready, or as many moved as were there
+              start                     the chosen messages are moved
                 └──► RUNNING ─────────────────────────────────────────────► COMPLETED
-                        │  └────── a queue to move to is gone ────────────► FAILED
+                        │  └────── some of them must stay ────────────────► FAILED
                  cancel ▼
                     CANCELLING ────── the current write is done ──────────► CANCELLED
 
@@ -29,7 +29,7 @@ import binascii
 import contextlib
 import uuid
 from base64 import b64decode, b64encode
-from collections.abc import AsyncIterator, Callable, Iterable
+from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from contextlib import suppress
 
 import msgspec
@@ -47,13 +47,15 @@ from cqs.errors import (
     StoreUnavailable,
 )
 from cqs.model import ids, limits
-from cqs.model.features import MOVE_SCOPES
+from cqs.model.features import MOVE_SCOPES, SUBSCRIPTION_MOVES
 from cqs.model.message_filter import EVERYTHING, Filter
 from cqs.model.queue import Queue, name_of_arn
 from cqs.model.sharding.shard import shard_of
-from cqs.service import counts, matches
+from cqs.model.topic import KEPT_ACCOUNT
 from cqs.service.engine import Engine
+from cqs.service.moves.scope import Confirmed, preview
 from cqs.service.moves.table import ACTIVE, RUNNING_ALREADY, is_orphan
+from cqs.service.topics.undelivered import Subscriber
 from cqs.store.coordination import Announcement
 from cqs.store.interface import MoveScope, MoveStatus, MoveTask
 from cqs.telemetry.changes.notes import note
@@ -66,6 +68,7 @@ START_MS = 10_000
 """How long the lock for starting a task lasts, which is far longer than a start takes."""
 FILTER_BYTES_MAX = 4_096
 """The largest filter of a task, which is stored with it."""
+POLL_S_MAX = 0.5
 _UUID_VERSION = 4
 
 
@@ -113,21 +116,20 @@ async def start(
     allowed_arns: frozenset[str] | None = None,
     wanted: Filter | None = None,
     *,
-    count_max: int | None = None,
+    confirmed: Confirmed | None = None,
     is_expiry_removed: bool = False,
+    subscribers: Sequence[Subscriber] = (),
+    is_of_subscription: bool = False,
 ) -> str:
     """Starts a task and returns its handle, durably. If `target_arn` is empty, each message returns to the queue it
-    came from. `rate_max` is in messages per second, and 0 sets no limit. Raises ResourceNotFound if a queue does not
-    exist, InvalidParameterValue (a bad ARN, rate or filter, no dead-letter queue, a task is already running),
-    OverLimit, ServiceUnavailable while the cache is being filled, StoreUnavailable, OutcomeUnknown.
+    came from, or to the one of `subscribers` whose copy it is. `rate_max` is in messages per second, and 0 sets no
+    limit. With `wanted`, the source may be any queue. The other keyword arguments are those of `MoveScope`.
 
-    With `wanted`, the task has a scope, and the source may be any queue. That raises UnsupportedOperation while an
-    older server runs. An archive's task always has a scope, since its messages come back while it runs. The keyword
-    arguments are those of `MoveScope`, and need `wanted`."""
+    Raises ResourceNotFound if a queue does not exist, InvalidParameterValue (a bad ARN, rate or filter, no dead-letter
+    queue, a task is already running), OverLimit, UnsupportedOperation while an older server runs, ServiceUnavailable
+    while the cache is being filled, StoreUnavailable, OutcomeUnknown."""
     source = _source(engine, source_arn)
-    if wanted is None and engine.registry.list_archive_sources(source):
-        wanted = EVERYTHING
-    if wanted is None and not engine.registry.sources(source, "", 1):
+    if wanted is None and not (subscribers or engine.registry.list_origins(source)):
         raise InvalidParameterValue(f"{NO_DEAD_LETTER_QUEUE}.")
     if target_arn:
         await engine.coherence.registry_sync.load_by_arn(target_arn)
@@ -137,13 +139,21 @@ async def start(
         raise InvalidParameterValue.of(rate_max, "MaxNumberOfMessagesPerSecond", reason)
     if len(msgspec.json.encode(wanted)) > FILTER_BYTES_MAX:
         raise InvalidParameterValue(f"The filters of a redrive may have {FILTER_BYTES_MAX:,} bytes in all.")
+    wanted, arns = wanted or EVERYTHING, () if target_arn else tuple(one.arn for one in subscribers)
+    await engine.cluster.require(SUBSCRIPTION_MOVES if arns else MOVE_SCOPES)
     await _fill(engine, source)
-    scope = None
-    if wanted is not None:
-        await engine.cluster.require(MOVE_SCOPES)
-        end_id = ids.text_of(engine.addresses.next(engine.store.partition_count))
-        count = count_max or await _count_matches(engine, source, wanted)
-        scope = MoveScope(wanted, end_id, count, count_max, is_expiry_removed)
+    if confirmed is None:
+        await refresh(engine)
+        confirmed = (await preview(engine, source, wanted, subscribers[0] if is_of_subscription else None)).confirm()
+    scope = MoveScope(
+        wanted,
+        ids.text_of(confirmed.cutoff.end),
+        confirmed.total,
+        is_expiry_removed=is_expiry_removed,
+        cutoff=str(confirmed.cutoff),
+        subscription_arns=arns,
+        is_of_subscription=is_of_subscription,
+    )
     task = MoveTask(
         handle=_write_handle(engine, source_arn),
         source=source.key,
@@ -152,29 +162,33 @@ async def start(
         target_arn=target_arn,
         allowed_arns=allowed_arns,
         rate_max=rate_max,
-        to_move=0 if scope else (await counts.count(engine, source)).ready,
         scope=scope,
+        owner=subscribers[0].account if source.account == KEPT_ACCOUNT else "",
         started_ms=engine.clock.now_ms(),
     )
     async with _lock_source(engine, task):
         await refresh(engine)
-        with engine.moves.starting(source.key):
+        with engine.moves.starting(task):
             task = _newest(engine, task)
             await _save_new(engine, task)
             engine.moves.put(task)
-    note(
-        source.arn,
-        f"{'all' if wanted is None or wanted.is_empty else 'a selection'} to {target_arn or 'their sources'}",
-    )
+    if not is_of_subscription:
+        note(source.arn, f"{'all' if wanted.is_empty else 'a selection'} to {target_arn or 'their sources'}")
     await engine.cluster.announcements.publish(Announcement(STARTED, task.handle))
     return task.handle
 
 
-async def _count_matches(engine: Engine, source: Queue, wanted: Filter) -> int | None:
-    if wanted.is_empty:
-        return (await counts.count(engine, source)).ready
-    counted = await matches.count(engine, source, wanted.matches, wanted)
-    return counted.found if counted.is_whole else None
+async def wait(engine: Engine, handle: str, wait_s: float) -> MoveTask:
+    """Returns the task once it has ended, or as it is after `wait_s`. Raises ResourceNotFound, StoreUnavailable."""
+    until_s, pause_s = engine.clock.monotonic_s() + wait_s, 0.01
+    while True:
+        if not (engine.cluster.leadership.is_held and engine.moves.get(handle)):
+            await refresh(engine)
+        if (task := engine.moves.get(handle)) is None:
+            raise ResourceNotFound("Task does not exist.")
+        if task.status not in ACTIVE or engine.clock.monotonic_s() >= until_s:
+            return task
+        await engine.clock.sleep(pause_s := min(2 * pause_s, POLL_S_MAX))
 
 
 def _newest(engine: Engine, task: MoveTask) -> MoveTask:
@@ -198,8 +212,7 @@ async def _save_new(engine: Engine, task: MoveTask) -> None:
 
 
 async def _fill(engine: Engine, source: Queue) -> None:
-    """Loads the source's shards into the cache. A task moves as many messages as there are when it begins, so the count
-    must be complete."""
+    """Loads the source's shards into the cache. Only then is their count complete."""
     for shard in source.list_readable():
         await engine.coherence.filler.fill(shard)
         if engine.cluster.election is not None:

@@ -36,9 +36,9 @@ class Listing(NamedTuple):
         return cls(page, [shard.shard] * len(page.entries))
 
 
-async def peek(engine: Engine, queue: Queue, state: State, after: int | None, limit: int) -> Listing:
+async def peek(engine: Engine, queue: Queue, state: State | None, after: int | None, limit: int) -> Listing:
     """Returns up to `limit` messages in this state with addresses above `after`, merged by address from all readable
-    shards."""
+    shards. With None for the state, it lists the store's messages in any state."""
     first, *others = queue.list_readable()
     listing = Listing.of_shard(first, await _peek_shard(engine, first, state, after, limit))
     for shard in others:
@@ -83,9 +83,9 @@ async def browse(engine: Engine, queue: Queue, state: State, after: int | None, 
     return Listing(Page(entries, end, afters), shards)
 
 
-async def _peek_shard(engine: Engine, shard: Queue, state: State, after: int | None, limit: int) -> Page:
-    before = await _look_if_whole(engine, shard)
-    if before and (state is not State.READY or before.counts.ready <= WALKED_MAX):
+async def _peek_shard(engine: Engine, shard: Queue, state: State | None, after: int | None, limit: int) -> Page:
+    before = state and await _look_if_whole(engine, shard)
+    if state and before and (state is not State.READY or before.counts.ready <= WALKED_MAX):
         page = await engine.cache.peek(shard_of(shard), state, after, limit)
         if (since := await _look_if_whole(engine, shard)) and since.state == before.state:
             return page
@@ -105,7 +105,7 @@ async def _look_if_whole(engine: Engine, shard: Queue) -> ShardSummary | None:
     return summary if summary and summary.state.residency is Residency.READY and summary.window is None else None
 
 
-async def read_stored(engine: Engine, shard: Queue, state: State, after: int | None, limit: int) -> Page:
+async def read_stored(engine: Engine, shard: Queue, state: State | None, after: int | None, limit: int) -> Page:
     """Reads from the store up to `limit` messages in this state with addresses above `after`. If the cache has a
     message too, the cache's state of it counts."""
     found: list[Entry] = []
@@ -113,7 +113,7 @@ async def read_stored(engine: Engine, shard: Queue, state: State, after: int | N
     async for page in engine.coherence.entries.scan(shard, 0 if after is None else after + 1):
         cached = await engine.cache.lookup(shard_of(shard), [entry.address for entry in page])
         entries = (known or stored for known, stored in zip(cached, page, strict=True))
-        found += [copy(entry) for entry in entries if entry.state is state and entry.sent_ms > oldest_ms]
+        found += [copy(entry) for entry in entries if state in (None, entry.state) and entry.sent_ms > oldest_ms]
         scanned += len(page)
         if len(found) > limit:
             return Page(found[:limit], found[limit - 1].address)

@@ -1,12 +1,6 @@
-"""Shows the messages that a subscription failed to deliver, and sends them to its queue or webhook again. They are
-either in its dead-letter queue, or they are kept copies, which wait in an internal queue because no dead-letter queue
-accepted them.
-
-    peek a page ──► send, by the queue's rules and policy ──► delete what it took
-
-They are sent rather than moved, since a move would skip the queue's rules. A crash between send and delete leaves both
-messages, never none; a FIFO queue ignores the repeat, since the deduplication id is the id of the waiting copy. The
-publisher's deduplication id would not do: it may have been used for several messages since.
+"""Shows the messages that a subscription failed to deliver, and starts the move task that sends them to its queue or
+webhook again. They are either in its dead-letter queue, or they are kept copies, which wait in an internal queue
+because no dead-letter queue accepted them.
 
 Kept copies outlast their subscription, and are reached by subscribing the queue again. Sending dead letters also needs
 ResendMessage and DeleteMessage on their queue.
@@ -22,28 +16,27 @@ from msgspec.structs import replace
 from cqs.auth.restrictions import authorize_identity
 from cqs.auth.topics import authorize_copies
 from cqs.cache.interface import State
-from cqs.coherence.paths.shard_router import split_by_shard
-from cqs.errors import InvalidParameterValue, QueueFull, ServiceUnavailable, SqsError
-from cqs.model import limits
+from cqs.errors import AccessDenied, InvalidParameterValue, QueueDoesNotExist
 from cqs.model.identity import Caller, Mode
 from cqs.model.message import Attribute, Message
+from cqs.model.message_filter import EVERYTHING
 from cqs.model.queue import Queue, QueueName, Settings, name_of_arn
 from cqs.model.topic import Subscription, Topic
-from cqs.service import counts, matches, message_rules, peek, queues, send
+from cqs.service import counts, message_rules, peek, queues
 from cqs.service.engine import Engine
 from cqs.service.message_rules import MessageInput
-from cqs.service.peek import Peeked
+from cqs.service.moves import scope
+from cqs.service.moves import tasks as move_tasks
 from cqs.service.topics import kept, topics
-from cqs.service.topics.fan_out import fit_groups
 from cqs.service.topics.problems import find_problem
+from cqs.service.topics.undelivered import Subscriber
 from cqs.service.webhooks import backlog
-from cqs.service.webhooks.backlog import Form, Heading
+from cqs.service.webhooks.backlog import Form
 
-_ENVELOPE_END = re.compile(r'Action=Unsubscribe&SubscriptionArn=[^"]+:([^":]+):([0-9a-f-]{36})"\n}\Z')
-_END_MAX = 512
+SUBSCRIBERS_MAX = 1_000
+"""The most subscriptions to which one redrive returns dead letters. Their ARNs are stored with its task."""
 _HEADING = re.compile(rb"(envelope|raw) [\w-]{1,36}")
 _WAS_WAITING = Attribute(kept.REASON, "String", b"it was waiting for its webhook when it was exported")
-_ENVELOPE_START = re.compile(r'{\n  "Type" : "Notification",\n  "MessageId" : "([0-9a-f-]{36})"')
 
 
 class KeptPage(NamedTuple):
@@ -53,16 +46,6 @@ class KeptPage(NamedTuple):
     total: int
     copies: list[tuple[Message, str]]
     after: int | None
-
-
-class Redriven(NamedTuple):
-    """Reports one page of a redrive. `refusals` has the reason for each copy that stays, and `after` is as in
-    `KeptPage`. `skipped` counts the messages of a dead-letter queue that are not the subscription's."""
-
-    sent: int
-    refusals: list[str]
-    after: int | None
-    skipped: int = 0
 
 
 @dataclass(frozen=True)
@@ -77,6 +60,10 @@ class Recovery:
     authorize: Callable[[str, Queue], object]
     topic: Topic
     subscription: Subscription
+
+    @property
+    def subscriber(self) -> Subscriber:
+        return Subscriber(self.topic, self.subscription)
 
     async def find_problem(self) -> str:
         """Returns why the subscriber takes no copy now, or "" if it does."""
@@ -102,7 +89,7 @@ class Recovery:
 
     async def open_kept(self) -> Queue:
         """Returns the queue of kept copies for an import, and creates it if need be."""
-        await self._find_target("RedriveSubscription", "SendMessage")
+        await self.authorize_redrive()
         return await self._find_kept() or await kept.find_or_create(self.engine, self.topic, self.subscription)
 
     async def purge(self) -> None:
@@ -111,56 +98,53 @@ class Recovery:
         if source := await self._find_kept():
             await queues.purge(self.engine, source)
 
-    async def count_dead_letters(self) -> matches.Matches:
-        """Counts the dead letters that `redrive` would send. Also raises InvalidParameterValue as it does."""
-        source = await self._find_dead_letters(await self._find_target("RedriveSubscription", "SendMessage"))
-        return await matches.count(self.engine, source, self._is_own)
+    async def preview(self, *, is_dead_letters: bool) -> scope.Preview | None:
+        """Counts what `redrive` would send; None if no copy was ever kept. Also raises InvalidParameterValue if the
+        subscription's dead letters can't be told from others."""
+        if is_dead_letters:
+            target = await self.authorize_redrive()
+            source = await self.find_dead_letters(target, await topics.list_all(self.engine))
+            return await scope.preview(self.engine, source, EVERYTHING, self.subscriber)
+        await self._find_target("PeekKeptCopies", "GetQueueAttributes")
+        holder = await self._find_kept()
+        return await scope.preview(self.engine, holder, EVERYTHING) if holder else None
 
-    async def redrive(self, after: int | None, *, is_dead_letters: bool = False) -> Redriven:
-        """Sends one page, the oldest first. Also raises InvalidParameterValue if the queue takes no copy at all, or the
-        subscription's dead letters can't be told from others, and QueueFull, so that no copy overtakes one that did not
-        fit. A webhook's copies only join its backlog."""
-        engine, target = self.engine, await self._find_target("RedriveSubscription", "SendMessage")
-        subscription = self.subscription
+    async def redrive(self, *, is_dead_letters: bool = False, confirmed: scope.Confirmed | None = None) -> str | None:
+        """Starts the move task, and returns its handle; None if no copy was ever kept. A webhook's copies only join its
+        backlog. Also raises as `check_redrive`, `preview` and `move_tasks.start`."""
+        engine, target = self.engine, await self.check_redrive()
+        if is_dead_letters:
+            source = await self.find_dead_letters(target, await topics.list_all(engine))
+        elif (holder := await self._find_kept()) is not None:
+            source = holder
+            confirmed = confirmed or (await scope.preview(engine, source, EVERYTHING)).confirm()
+        else:
+            return None
+        return await move_tasks.start(
+            engine,
+            source.arn,
+            "",
+            0,
+            frozenset(),
+            confirmed=confirmed,
+            subscribers=[self.subscriber],
+            is_of_subscription=True,
+        )
+
+    async def authorize_redrive(self) -> Queue | None:
+        """Checks that the caller may send the subscriber its copies, and returns the subscribed queue, if any."""
+        return await self._find_target("RedriveSubscription", "SendMessage")
+
+    async def check_redrive(self) -> Queue | None:
+        """Returns the subscribed queue, or None for a webhook. Also raises InvalidParameterValue if the subscriber
+        takes no copy at all."""
+        target, subscription = await self.authorize_redrive(), self.subscription
         if subscription.is_pending:
             problem = self._find_problem(target) or "is not confirmed"
             raise InvalidParameterValue(f"{subscription.label} {problem.removesuffix('.')}.")
         if subscription.is_queue and (problem := self._find_problem(target)):
             raise InvalidParameterValue(f"The queue {subscription.endpoint} {problem}.")
-        source = await (self._find_dead_letters(target) if is_dead_letters else self._find_kept())
-        if source is None:
-            return Redriven(0, [], None)
-        async with engine.topics.locks["redrive", source.uid], engine.coherence.transfer.movers:
-            page = await peek.peek(engine, source, State.READY, after=after, count_max=peek.COUNT_MAX)
-            own = [one for one in page.found if not is_dead_letters or self._is_own(one.message)]
-            refusals = []
-            for start in range(0, len(own), limits.BATCH_ENTRIES_MAX):
-                refusals += await self._resend(source, target, own[start : start + limits.BATCH_ENTRIES_MAX])
-        engine.topics.kept_counts.pop(source.storage_id, None)
-        return Redriven(len(own) - len(refusals), refusals, page.after, len(page.found) - len(own))
-
-    async def _resend(self, source: Queue, target: Queue | None, found: Sequence[Peeked]) -> list[str]:
-        results = await self._send(target, [kept.split_reason(one.message)[0] for one in found])
-        sent = [one for one, result in zip(found, results, strict=True) if not isinstance(result, SqsError)]
-        for shard, indexes in split_by_shard(source, [one.shard for one in sent]):
-            await self.engine.coherence.write_path.delete(shard, [sent[index].message.address for index in indexes])
-        for result in results:
-            if isinstance(result, ServiceUnavailable | QueueFull):
-                raise result
-        return [str(result) for result in results if isinstance(result, SqsError)]
-
-    async def _send(self, target: Queue | None, messages: Sequence[Message]) -> Sequence[send.Sent | SqsError]:
-        """Sends the messages to the target, or to the webhook's backlog if that is None."""
-        if target is None:
-            return (await backlog.add(self.engine, self.topic, self.subscription, list(map(_to_posted, messages))))[1]
-        is_fifo = target.settings.is_fifo
-        inputs = [
-            MessageInput(
-                one.body, one.attributes, None, one.trace_header, one.group, one.message_id if is_fifo else None
-            )
-            for one in messages
-        ]
-        return await send.send_batch(self.engine, target, fit_groups(self.topic, target, inputs), self.topic.account)
+        return target
 
     def _find_problem(self, target: Queue | None) -> str:
         def get_queue(key: QueueName) -> Queue | None:
@@ -168,24 +152,8 @@ class Recovery:
 
         return find_problem(self.mode, self.topic, self.subscription, get_queue, self.engine.clock.now_ms())
 
-    def _is_own(self, letter: Message) -> bool:
-        """Returns whether a dead letter belongs to this subscription. An envelope names its subscription. If that has
-        ended, say for a new URL, the letter goes to the topic's only subscription with this dead-letter queue. Of a raw
-        copy it is only known that a topic of this account sent it."""
-        if letter.source_arn or letter.sender_id != self.topic.account:
-            return False
-        named = _ENVELOPE_END.search(letter.body[-_END_MAX:])
-        if named is None:
-            return self.subscription.is_raw
-        if named[2] == self.subscription.id:
-            return True
-        if named[1] != self.topic.name or self.topic.find_subscription(named[2]) or self.subscription.is_raw:
-            return False
-        dead = name_of_arn(self.subscription.dead_letter_arn)
-        sharing = [one.id for one in self.topic.subscriptions if name_of_arn(one.dead_letter_arn) == dead]
-        return sharing == [self.subscription.id]
-
-    async def _find_dead_letters(self, target: Queue | None) -> Queue:
+    async def find_dead_letters(self, target: Queue | None, all_topics: Sequence[Topic]) -> Queue:
+        """Returns the dead-letter queue, if the caller may redrive from it to `target`. Raises as `preview`."""
         source = await self._read_queue(self.subscription.dead_letter_arn)
         if source is None or (target is not None and source.uid == target.uid):
             raise InvalidParameterValue("The subscription has no dead-letter queue, or that does not exist.")
@@ -193,7 +161,7 @@ class Recovery:
             self.authorize(permission, source)
         if self.subscription.is_raw and any(
             source.key in map(name_of_arn, one.queue_arns)
-            for topic in await topics.list_all(self.engine)
+            for topic in all_topics
             for one in topic.subscriptions
             if topic.account == self.topic.account and one.is_raw and one.id != self.subscription.id
         ):
@@ -220,6 +188,30 @@ class Recovery:
         return None if key is None else await self.engine.coherence.registry_sync.read_current(key)
 
 
+async def list_subscribers(
+    engine: Engine, source: Queue, build: Callable[[Topic, Subscription], Recovery] | None
+) -> list[Subscriber]:
+    """Returns the subscriptions whose dead letters in `source` the caller may redrive now. If there are none, and no
+    queue uses `source` either, it raises why the first one is left out. Without `build`, it checks nothing, for a
+    redrive that names its destination. Raises StoreUnavailable."""
+    all_topics = await topics.list_all(engine)
+    found: list[Subscriber] = []
+    refusal: Exception | None = None
+    for topic in all_topics:
+        for one in topic.subscriptions:
+            is_own = source.account in (one.owner, topic.account) and name_of_arn(one.dead_letter_arn) == source.key
+            if is_own and len(found) < SUBSCRIBERS_MAX:
+                try:
+                    if recovery := build and build(topic, one):
+                        await recovery.find_dead_letters(await recovery.check_redrive(), all_topics)
+                    found.append(Subscriber(topic, one))
+                except (AccessDenied, InvalidParameterValue, QueueDoesNotExist) as error:
+                    refusal = refusal or error
+    if refusal and not (found or engine.registry.list_origins(source)):
+        raise refusal
+    return found
+
+
 def is_copy(held: Message) -> bool:
     """Returns whether the message is the copy of a publish. A webhook's backlog may also hold a request to confirm the
     subscription."""
@@ -238,13 +230,3 @@ def to_kept(exported: MessageInput) -> MessageInput:
     if not exported.body or message_rules.size_of(exported) > kept.COPY_BYTES_MAX:
         raise InvalidParameterValue(f"A copy must have 1 to {kept.COPY_BYTES_MAX} bytes.")
     return exported if kept.REASON in own else replace(exported, attributes=(*exported.attributes, _WAS_WAITING))
-
-
-def _to_posted(copy: Message) -> MessageInput:
-    """Turns a kept copy or a dead letter into a message for a webhook's backlog. A dead letter has no heading. An
-    envelope tells the id of its publish; a raw copy goes on under its own."""
-    message, heading = backlog.split_heading(copy)
-    if heading is None:
-        named = _ENVELOPE_END.search(message.body[-_END_MAX:]) and _ENVELOPE_START.match(message.body)
-        heading = Heading(Form.ENVELOPE, named[1]) if named else Heading(Form.RAW, message.message_id)
-    return heading.attach(MessageInput(message.body, message.attributes, trace_header=message.trace_header))

@@ -78,7 +78,7 @@ async def add(
     """Stores messages with headings durably, in the queue that it returns. Raises ServiceUnavailable,
     StoreUnavailable, OutcomeUnknown."""
     try:
-        queue = await _find_or_create(engine, topic, subscription)
+        queue = await find_or_create(engine, topic, subscription)
         ungrouped = [replace(one, group=None) for one in inputs]
         results = await send.send_batch(engine, queue, ungrouped, topic.account, needs_check=False)
     except QueueDoesNotExist as error:
@@ -86,7 +86,8 @@ async def add(
     return queue, [one for one in results if isinstance(one, send.Sent)]
 
 
-async def _find_or_create(engine: Engine, topic: Topic, subscription: Subscription) -> Queue:
+async def find_or_create(engine: Engine, topic: Topic, subscription: Subscription) -> Queue:
+    """Returns a webhook's backlog, which is created at its first use. Raises as `queues.create`."""
     key = name_queue(topic, subscription)
     is_new = not engine.registry.has(key)
     queue = await copy_queues.find_or_create(engine, topic, key, {"subscription": subscription.id})

@@ -21,6 +21,7 @@ from spark_jobs.report.page import write_report
 from tests.spark import streams
 from tests.spark.golden import store_rows
 from tests.spark.verdicts import decide
+from tests.support.moves import redrive
 from tests.support.waiting import yield_until
 from tests.unit.service.moves.dead_letters import bury
 from tests.unit.service.topics.publishing import create_topic, recover
@@ -170,7 +171,7 @@ async def keep(run):
     absent, late = sorted((await run.publish("news")).copies, key=lambda one: one.subscription.endpoint)
     await run.create("late")
     (topic,) = await run.bench.store.list_topics()
-    await recover(run.bench, topic, late.subscription).redrive(None)
+    await redrive(recover(run.bench, topic, late.subscription))
     await run.drain()
     return [(absent.queue, one) for one in await run.bench.stored(absent.queue)]
 

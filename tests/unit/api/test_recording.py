@@ -15,11 +15,10 @@ from cqs.model.action_table import ACTIONS
 from cqs.model.identity import Mode, Role
 from cqs.model.topic import TopicName
 from cqs.service.engine import Tuning
-from cqs.service.moves import runner as move_runner
-from cqs.service.topics import topics
-from cqs.service.topics.recovery import Recovery, Redriven
+from cqs.service.topics import kept, topics
 from cqs.telemetry.changes.log import ChangeQuery
 from cqs.util.allowed_hosts import AllowedHosts
+from tests.support.moves import finish_awaited_tasks, step
 from tests.unit.api.signed_world import DEAD_ARN, URL, make_signed_world, members
 from tests.unit.api.sns_wire import build_form, parse_reply
 from tests.unit.auth.auth_node import MASTER_KEY, OURS, THEIRS
@@ -97,7 +96,7 @@ async def change_queues(root):
     await root.twice("sqs", "ChangeMessages", sent[0], QueueUrl=URL, MessageIds=sent, Change="delete")
     task = await root.sqs("StartMessageMoveTask", f"{DEAD_ARN} all to their sources", SourceArn=DEAD_ARN)
     await root.sqs("CancelMessageMoveTask", f"{DEAD_ARN} cancelled", **task)
-    await move_runner.step(root.world.bench.engine, task["TaskHandle"])
+    await step(root.world.bench.engine, task["TaskHandle"])
     await root.sqs("RedriveMessages", f"{DEAD_ARN} a selection to their sources", SourceArn=DEAD_ARN, ContainsText="x")
     await root.sqs("PurgeQueue", f"{ARN} purged", QueueUrl=URL)
     await root.sqs("DeleteQueue", ":pool deleted", QueueUrl=POOL)
@@ -116,8 +115,11 @@ async def change_topics(root, monkeypatch):
     raw = {"AttributeName": "RawMessageDelivery", "AttributeValue": "true"}
     await root.twice("sns", "SetSubscriptionAttributes", f"{ARN}: RawMessageDelivery=true", **one, **raw)
     await root.sqs("RedriveSubscription", None, **one)
-    monkeypatch.setattr(Recovery, "redrive", AsyncMock(return_value=Redriven(3, [], None)))
-    await root.sqs("RedriveSubscription", f"{ARN}: 3 sent", **one)
+    engine = root.world.bench.engine
+    topic = await topics.find(engine, TopicName(OURS, "news"))
+    await kept.find_or_create(engine, topic, topic.subscriptions[0])
+    finish_awaited_tasks(monkeypatch)
+    await root.sqs("RedriveSubscription", f"{ARN}: kept copies", **one)
     await root.sqs("PurgeKeptCopies", "kept copies purged", **one)
     await root.twice("sns", "Unsubscribe", f"{ARN}: unsubscribed", **one)
     await root.twice("sns", "Subscribe", f"{TOPIC} https ", TopicArn=TOPIC, Protocol="https", Endpoint=HOOK)

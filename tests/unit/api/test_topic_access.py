@@ -7,6 +7,7 @@ import pytest
 from cqs.api import operations
 from cqs.model.identity import Mode
 from tests.protocol.world import FORM
+from tests.support.moves import finish_awaited_tasks
 from tests.unit.api.signed_world import make_signed_world
 from tests.unit.api.topic_accounts import BOBS_TOPIC, DENIED, GUARDED, TOPIC, Accounts, arn_of
 from tests.unit.auth.auth_node import OURS, THEIRS
@@ -198,7 +199,8 @@ async def list_recoveries(accounts, user, subscription, **more):
     return allowed
 
 
-async def test_kept_copies_are_for_the_account_of_their_queue_and_its_policy_guards_them():
+async def test_kept_copies_are_for_the_account_of_their_queue_and_its_policy_guards_them(monkeypatch):
+    finish_awaited_tasks(monkeypatch)
     accounts = await make_accounts()
     world, subscription = accounts.world, await accounts.subscribe("orders")
     await accounts.set_topic_policy(state("*", action="*"))

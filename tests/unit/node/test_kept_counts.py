@@ -9,6 +9,7 @@ from cqs.node import kept_counts
 from cqs.service.topics import subscriptions
 from cqs.telemetry.metrics.node import NodeMetrics
 from tests.protocol.measured import measured
+from tests.support.moves import redrive
 from tests.unit.service.topics.publishing import create_topic, publish, recover, subscribe
 
 
@@ -29,7 +30,7 @@ async def test_copies_are_counted_until_they_are_sent_again_or_wait_for_nobody(p
         assert await scrape_kept(node) == {series: 4}
 
         await bench.create("mended")
-        await recover(bench, topic, mended).redrive(None)
+        await redrive(recover(bench, topic, mended))
         assert await scrape_kept(node) == {series: 2}
 
         await subscriptions.unsubscribe(bench.engine, topic, ended.id)

@@ -11,9 +11,9 @@ from cqs.model.queue import Queue
 from cqs.service import delete, queues, visibility
 from cqs.service.engine import Engine
 from cqs.service.moves import tasks as move_tasks
-from cqs.service.moves.runner import step
 from tests.support.cluster import two_nodes
 from tests.support.engine import make_bench, no_pause, sleeping
+from tests.support.moves import step
 from tests.unit.service.moves.dead_letters import one_pair
 
 HOUR_MS = 3_600_000

@@ -21,6 +21,7 @@ from cqs.store.sqlite.store import SqliteStore
 from cqs.testing.clock import ManualClock
 from tests.support.cluster import Town
 from tests.support.engine import before_scans, make_bench
+from tests.support.moves import redrive
 from tests.unit.service.moves.dead_letters import bury, carry_out, newest, one_pair
 from tests.unit.service.topics.publishing import create_topic, listen, publish, recover, subscribe
 
@@ -226,10 +227,9 @@ async def test_kept_copies_stay_kept_while_their_queue_is_full(bench):
     await publish(bench, topic, *"abc")
     queue = await bench.create("late", {TAG: "2"})
 
-    with pytest.raises(QueueFull):
-        await recovery.redrive(None)
+    assert (await redrive(recovery)).failure.startswith("OverLimit: ")
     assert await bench.drain(queue) == ["a", "b"]
-    await recovery.redrive(None)
+    await redrive(recovery)
     assert await bench.drain(queue) == ["c"]
 
 

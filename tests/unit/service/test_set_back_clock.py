@@ -5,11 +5,11 @@ import pytest
 
 from cqs.admin.security.throttle import Throttle
 from cqs.model import limits
-from cqs.service.moves import runner
 from cqs.service.moves import tasks as move_tasks
 from cqs.store.interface import MOVE_TASKS_KEPT
 from cqs.testing.clock import ManualClock
 from tests.support.engine import make_bench
+from tests.support.moves import step
 from tests.unit.service.moves.dead_letters import carry_out, newest, one_pair
 
 HOUR_MS = 3_600_000
@@ -70,7 +70,7 @@ async def test_a_move_task_does_not_wait_for_the_difference() -> None:
 
     bench.store.move = move_and_set_back
 
-    assert await runner.step(bench.engine, handle) == 1_000
+    assert await step(bench.engine, handle) == 1_000
 
 
 def test_a_locked_login_is_not_locked_for_longer() -> None:

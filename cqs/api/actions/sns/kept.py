@@ -13,15 +13,30 @@ from cqs.api.actions.extensions import parse_token
 from cqs.api.actions.message_attributes import to_wire
 from cqs.api.actions.sns.lookup import find_topic, take_page
 from cqs.api.context import Context
-from cqs.errors import AccessDenied, InvalidParameter, InvalidParameterValue, NotFound, ResourceNotFound
+from cqs.errors import (
+    AccessDenied,
+    InvalidParameter,
+    InvalidParameterValue,
+    NotFound,
+    OverLimit,
+    ResourceNotFound,
+    UnsupportedOperation,
+)
 from cqs.model import ids
 from cqs.model.topic import Subscription, Topic
 from cqs.service.descriptions import name_subscription
+from cqs.service.moves import tasks as move_tasks
+from cqs.service.moves.failures import FULL, explain_failure
+from cqs.service.moves.table import ACTIVE
 from cqs.service.peek import COUNT_DEFAULT
 from cqs.service.topics import rules, topics
 from cqs.service.topics.recovery import Recovery
 from cqs.shapes import kept as shapes
+from cqs.store.interface import MoveStatus
 from cqs.telemetry.changes.notes import note
+from cqs.util.plural import counted
+
+WAIT_S = 5.0
 
 
 async def peek_kept_copies(context: Context, request: shapes.PeekKeptCopiesRequest) -> shapes.PeekKeptCopiesResult:
@@ -47,18 +62,32 @@ async def peek_kept_copies(context: Context, request: shapes.PeekKeptCopiesReque
 async def redrive_subscription(
     context: Context, request: shapes.RedriveSubscriptionRequest
 ) -> shapes.RedriveSubscriptionResult:
+    """Starts the subscription's move task, or follows the one that the token names, for up to WAIT_S. Also raises
+    OverLimit if the subscribed queue is full, and UnsupportedOperation if the task has stopped for another reason."""
     recovery = await find_recovery(context, request.subscription_arn)
-    sent, refusals, after, skipped = await recovery.redrive(
-        parse_token(request.next_token), is_dead_letters=request.dead_letters
-    )
-    if sent:
-        note(recovery.topic.arn, f"{name_subscription(recovery.subscription)}: {sent} sent")
+    reported, _, handle = (request.next_token or "0").partition(":")
+    if request.next_token:
+        await recovery.authorize_redrive()
+        if not (handle and reported.isascii() and reported.isdecimal() and len(reported) < 20):
+            raise InvalidParameterValue("Invalid NextToken value.")
+    elif handle := await recovery.redrive(is_dead_letters=request.dead_letters) or "":
+        which = "dead letters" if request.dead_letters else "kept copies"
+        note(recovery.topic.arn, f"{name_subscription(recovery.subscription)}: {which}")
+    else:
+        return shapes.RedriveSubscriptionResult(sent=0, refused=0)
+    task = await move_tasks.wait(context.engine, handle, WAIT_S)
+    if task.scope is None or task.scope.subscription_arns != (recovery.subscriber.arn,):
+        raise ResourceNotFound("Task does not exist.")
+    sent = max(0, task.moved - int(reported))
+    if task.status in ACTIVE:
+        return shapes.RedriveSubscriptionResult(sent=sent, refused=0, next_token=f"{int(reported) + sent}:{handle}")
+    reason = explain_failure(task) or "Somebody has cancelled it."
+    if task.failure.startswith(FULL):
+        raise OverLimit(reason)
+    if task.status is not MoveStatus.COMPLETED and not (task.failure and task.stayed):
+        raise UnsupportedOperation(f"The redrive has stopped after {counted(task.moved, 'copy', 'copies')}. {reason}")
     return shapes.RedriveSubscriptionResult(
-        sent=sent,
-        refused=len(refusals),
-        skipped=skipped,
-        reason=refusals[0] if refusals else "",
-        next_token=_write_token(after),
+        sent=sent, refused=task.stayed, skipped=task.skipped, reason=reason if task.stayed else ""
     )
 
 
@@ -82,7 +111,7 @@ async def list_webhooks(context: Context, request: shapes.ListWebhooksRequest) -
     webhooks = []
     for one in page:
         with suppress(AccessDenied):
-            problem = await _build_recovery(context, topic, one).find_problem()
+            problem = await build_recovery(context, topic, one).find_problem()
             webhooks.append(shapes.Webhook(endpoint=one.endpoint, pending_confirmation=one.is_pending, problem=problem))
     return shapes.ListWebhooksResult(webhooks=webhooks, next_token=token)
 
@@ -97,10 +126,11 @@ async def find_recovery(context: Context, arn: str) -> Recovery:
     subscription = topic.find_subscription(subscription_id) if topic else None
     if topic is None or subscription is None:
         raise ResourceNotFound("Subscription does not exist.")
-    return _build_recovery(context, topic, subscription)
+    return build_recovery(context, topic, subscription)
 
 
-def _build_recovery(context: Context, topic: Topic, subscription: Subscription) -> Recovery:
+def build_recovery(context: Context, topic: Topic, subscription: Subscription) -> Recovery:
+    """Returns the object through which the caller reaches the subscription's undelivered copies."""
     context.add_circumstances()
     return Recovery(context.engine, context.access.mode, context.caller, context.authorize, topic, subscription)
 

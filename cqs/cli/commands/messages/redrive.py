@@ -24,6 +24,7 @@ from cqs.util.plural import counted
 POLL_S = 1.0
 SOURCES_MAX = 100
 """How many of the queues to which messages may return are checked for a pause."""
+_TOTAL = "ApproximateNumberOfMessagesToMove"
 _ACTIVE = ("RUNNING", "CANCELLING")
 
 
@@ -59,7 +60,10 @@ def command(
     is_cancelling: bool,
     **given: Any,
 ) -> None:
-    """Move the messages of a dead-letter queue or an archive back to the queues that they came from.
+    """Move the messages of a dead-letter queue or an archive back to where they came from.
+
+    The dead letters of a topic's subscription go back to the subscriber. If a redrive of an archive stops early, repeat
+    the command: it moves only the rest.
 
     The server moves the messages in a background task, which you can list or cancel. Messages that are in flight or
     delayed are not moved. An expired job returns to the dead-letter queue; use `cqs resend` to run it.
@@ -84,15 +88,20 @@ def command(
     if is_dry:
         warn_of_no_effect("with --dry-run", "rate", "is_waiting")
         _show_counts(session, url, destination, members)
+        with suppress(CallFailed), optional_calls():
+            if any(task["Status"] in ("FAILED", "CANCELLED") for task in _list_tasks(session, source)[:1]):
+                session.warn(
+                    "the last redrive stopped early; from an archive, a repeat moves only the rest of that one"
+                )
         return
-    if (before := None if members else count_messages(session.client, url)) is not None:
-        session.warn(f"{counted(before.ready, 'message')} to move")
+    before = None if members else count_messages(session.client, url)
     started = _start_task(session, source, destination, rate, members)
-    if members:
-        total = started.get("ApproximateNumberOfMessagesToMove")
-        session.warn("the search for matches goes on" if total is None else f"{counted(total, 'message')} to move")
-        if total == 0:
-            selection.warn_of_unknown_origin(session, url, members)
+    total = started.get(_TOTAL)
+    with suppress(CallFailed), optional_calls():
+        total = total if members else _list_tasks(session, source)[0].get(_TOTAL)
+    session.warn("the messages are counted as they move" if total is None else f"{counted(total, 'message')} to move")
+    if total == 0:
+        selection.warn_of_unknown_origin(session, url, members)
     _warn_of_pauses(session, url, target)
     if is_waiting:
         task = _wait(session, source)
@@ -118,7 +127,7 @@ def _show_counts(session: Session, url: str, destination: str | None, members: d
     now_ms = max(SystemClock().now_ms() + 1, members.get("Since", 0))
     found = selection.peek(session.client, url, sys.maxsize, members | {"Until": members.get("Until", now_ms)})
     arns = (destination or one["Attributes"].get("DeadLetterQueueSourceArn", "") for one in found)
-    counts = Counter(arn.rpartition(":")[2] or "(unknown: needs --to)" for arn in arns)
+    counts = Counter(arn.rpartition(":")[2] or "(its subscriber, or --to)" for arn in arns)
     session.warn(f"{counted(counts.total(), 'message')} would be moved")
     if not counts:
         selection.warn_of_unknown_origin(session, url, members)
@@ -182,7 +191,7 @@ def _start_task(
         if NO_DEAD_LETTER_QUEUE not in str(error):
             raise
         raise error.hinted(
-            "no queue names it in its RedrivePolicy or cqs:archive (`cqs set QUEUE` shows that)"
+            "no queue or subscription names it in its RedrivePolicy or cqs:archive (`cqs set QUEUE` shows that)"
         ) from error
 
 
@@ -194,7 +203,7 @@ def _wait(session: Session, source: str) -> dict[str, Any]:
     """Shows the progress of the newest task, and returns it when it has ended."""
     with showing_progress() as show:
         while (task := _list_tasks(session, source)[0])["Status"] in _ACTIVE:
-            moved, total = task["ApproximateNumberOfMessagesMoved"], task.get("ApproximateNumberOfMessagesToMove", "?")
+            moved, total = task["ApproximateNumberOfMessagesMoved"], task.get(_TOTAL, "?")
             show(f"moved {moved} of {total}")
             time.sleep(POLL_S)
     return task
@@ -210,7 +219,7 @@ def _show(session: Session, tasks: list[dict[str, Any]]) -> None:
         [
             task["Status"],
             task["ApproximateNumberOfMessagesMoved"],
-            task.get("ApproximateNumberOfMessagesToMove", ""),
+            task.get(_TOTAL, ""),
             task.get("DestinationArn", "their source queues"),
             task.get("FailureReason", ""),
         ]

@@ -47,14 +47,12 @@ async def test_a_failed_move_gives_only_its_failure_as_the_reason_for_what_stays
     assert "takes only what is ready" not in result.stderr
 
 
-@pytest.mark.parametrize("options", [[], ["--wait"]])
-async def test_the_count_is_told_before_the_move_starts(shell, dead, options):
-    await shell.text("redrive", "dead-1")
+async def test_the_count_is_told_without_waiting_and_only_for_a_move_that_starts(shell, dead):
+    started = await shell.run("redrive", "dead-1")
+    refused = await shell.run("redrive", "dead-1")
 
-    refused = await shell.run("redrive", "dead-1", *options)
-
-    assert refused.exit_code == 1
-    assert refused.stderr.startswith("cqs: 10 messages to move\n")
+    assert started.stderr.startswith("cqs: 10 messages to move\n")
+    assert (refused.exit_code, "to move" in refused.stderr) == (1, False)
 
 
 @pytest.mark.parametrize(("paused", "options"), [("dead-1", []), ("orders-1", []), ("orders", ["--to", "orders"])])

@@ -4,8 +4,10 @@ import json
 
 import pytest
 
+from cqs.errors import NO_DEAD_LETTER_QUEUE
 from cqs.service import peek
 from tests.protocol.measured import measured
+from tests.support.moves import finish, step
 from tests.support.shell import Shell
 from tests.unit.cli.commands.topics import NEW, OLD, THIRD, refuse, topic
 
@@ -79,3 +81,37 @@ async def test_an_import_names_each_subscription_that_cannot_deliver(shell):
     result = await Shell(shell.node, NEW).run("import", given=await shell.text("export"))
 
     assert f"topic t can't deliver: arn:aws:sqs:us-east-1:{NEW}:orders does not exist" in result.stderr
+
+
+@pytest.mark.parametrize("options", [[], ["--contains", "b"]])
+async def test_cqs_redrive_returns_the_dead_letters_of_a_subscription(shell, options):
+    await refuse(shell, "--dead-letter", "dead")
+    assert "orders does not exist" in str((await shell.run("redrive", "dead", *options)).exception)
+    await shell.text("create", "orders")
+
+    task = await finish(shell.node.bench.engine, (await shell.text("redrive", "dead", *options)).strip())
+
+    moved = [one["Body"] for one in await shell.json("peek", "orders")]
+    assert (task.status, moved) == ("COMPLETED", ["b"] if options else ["a", "b", "c"])
+
+
+async def test_an_sdk_is_told_as_on_aws_that_a_subscriptions_queue_is_no_dead_letter_queue(shell):
+    await refuse(shell, "--dead-letter", "dead")
+    await shell.text("create", "orders")
+
+    reply = await shell.node.world.json("StartMessageMoveTask", SourceArn="arn:aws:sqs:us-east-1:000000000000:dead")
+
+    assert (reply.status, NO_DEAD_LETTER_QUEUE.encode() in reply.body) == (400, True)
+
+
+async def test_a_redrive_that_outlasts_a_call_is_followed_to_its_end(shell, monkeypatch):
+    async def take_one_step(engine, handle, _):
+        await step(engine, handle)
+        return engine.moves.get(handle)
+
+    monkeypatch.setattr("cqs.service.moves.tasks.wait", take_one_step)
+    monkeypatch.setattr("cqs.service.moves.runner.BATCH_MAX", 2)
+    await refuse(shell)
+    await shell.text("create", "orders")
+
+    assert await shell.json("topic", "redrive", "t", "orders") == {"Sent": 3, "Refused": 0}

@@ -10,12 +10,13 @@ from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.events import Found, Write
 from cqs.service import queues
 from cqs.service.engine import Tuning
-from cqs.service.moves import runner, tasks
+from cqs.service.moves import tasks
 from cqs.store.damage import Damaged
 from cqs.store.interface import LATE_MS_MAX
 from cqs.store.scans import StoreScans
 from cqs.telemetry.audit.intent import Intent
 from tests.support.intents import make_guarded_bench, remove_rows
+from tests.support.moves import step
 from tests.unit.service.moves.dead_letters import one_pair
 
 BOTH = pytest.mark.parametrize("is_done", [True, False])
@@ -64,7 +65,7 @@ async def test_a_move_is_settled_in_both_queues(is_done):
     _, dead = await one_pair(bench, "one")
     bench.store.fail("move", asyncio.CancelledError(), is_done=is_done)
     with pytest.raises(asyncio.CancelledError):
-        await runner.step(bench.engine, await tasks.start(bench.engine, dead.arn, "", 0))
+        await step(bench.engine, await tasks.start(bench.engine, dead.arn, "", 0))
 
     await settle(bench, LATE_MS_MAX)
 

@@ -87,7 +87,7 @@ async def test_no_move_task_begins_with_the_part_that_is_filled() -> None:
     await bench.cache.drop(shard_of(dead))
     await move_tasks.start(bench.engine, dead.arn, "", 0)
 
-    assert newest(bench, dead).to_move == 2
+    assert newest(bench, dead).total == 2
 
 
 @pytest.mark.parametrize("pages", [0, 1])

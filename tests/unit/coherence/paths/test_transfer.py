@@ -7,18 +7,18 @@ from collections.abc import Sequence
 import pytest
 
 from cqs.cluster import leadership
+from cqs.coherence.paths.transfer import HOLD_MS
 from cqs.errors import InvalidParameterValue, OutcomeUnknown, QueueDoesNotExist, StoreUnavailable
 from cqs.model import limits
 from cqs.model.message import Message
 from cqs.model.queue import Queue, QueueName
 from cqs.service import queues, revisibility
 from cqs.service.moves import tasks as move_tasks
-from cqs.service.moves.runner import LEASE_MS, step
-from cqs.service.moves.selected import Selected
-from cqs.service.moves.targets import NO_QUEUE
+from cqs.service.moves.failures import NO_QUEUE
 from cqs.store.interface import Move, MoveStatus, MoveTask, TargetGone
 from tests.support.cluster import Town
 from tests.support.engine import ACCOUNT, Bench, no_pause, sleeping
+from tests.support.moves import finish, step
 from tests.support.waiting import yield_until
 from tests.unit.service.moves.dead_letters import carry_out, running, with_dead_letters
 
@@ -62,9 +62,7 @@ async def test_a_move_task_fails_when_another_node_has_just_deleted_the_target(i
 
     with pytest.raises(QueueDoesNotExist):
         await sleeping(a.engine, no_pause, step(a.engine, handle))
-    selected = Selected()
-    while await sleeping(a.engine, no_pause, step(a.engine, handle, selected=selected)) is not None:
-        pass
+    await finish(a.engine, handle)
 
     task = a.engine.moves.get(handle)
     assert task is not None
@@ -185,7 +183,7 @@ async def test_what_a_mover_that_was_killed_had_moved_is_not_handed_out_from_its
     handle = await move_tasks.start(a.engine, dead.arn, orders.arn, 1)
     await kill_mover(town, a, handle, "cqs.coherence.loading.cache_updates.CacheUpdates.remove", monkeypatch)
     await town.wait_for(carry_out(b), "b", is_working=False)
-    town.clock.advance_ms(LEASE_MS)
+    town.clock.advance_ms(HOLD_MS)
     await town.beat()
     await revisibility.step(b.engine)
 
@@ -198,7 +196,7 @@ async def test_what_a_mover_that_was_killed_had_taken_is_moved_before_the_task_e
 ) -> None:
     town, a, b, orders, dead = await with_dead_letters("one", "two")
     handle = await move_tasks.start(a.engine, dead.arn, orders.arn, 1)
-    await kill_mover(town, a, handle, "cqs.coherence.paths.transfer.Transfer._read_contents", monkeypatch)
+    await kill_mover(town, a, handle, "cqs.coherence.paths.transfer.Transfer.move", monkeypatch)
     async with running(b):
         await yield_until(lambda: b.engine.moves.is_loaded)
         while b.engine.moves.active():

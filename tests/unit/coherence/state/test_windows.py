@@ -17,12 +17,12 @@ from cqs.service import peek, revisibility
 from cqs.service.delete import delete
 from cqs.service.engine import Tuning
 from cqs.service.message_rules import MessageInput
-from cqs.service.moves import runner as move_runner
 from cqs.service.moves import tasks as move_tasks
 from cqs.service.pools import tenants, zones
 from cqs.service.send import send_batch
 from cqs.store.dedup import SEQUENCE_MS_SHIFT
 from tests.support.engine import make_bench
+from tests.support.moves import step
 from tests.support.waiting import yield_until
 
 WINDOW = 20
@@ -158,7 +158,7 @@ async def test_a_move_task_moves_the_overflow_too(bench):
     await bench.send(dead, *BODIES)
 
     handle = await move_tasks.start(bench.engine, dead.arn, queue.arn, 0)
-    while await move_runner.step(bench.engine, handle) is not None:
+    while await step(bench.engine, handle) is not None:
         pass
 
     assert await drain(bench, queue) == BODIES

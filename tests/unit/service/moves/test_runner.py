@@ -5,7 +5,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from cqs.cache.interface import State, TakeRequest
+from cqs.cache.interface import State
 from cqs.errors import CacheUnavailable, OutcomeUnknown, StoreUnavailable
 from cqs.model import ids, limits
 from cqs.model.message import Attribute, Message
@@ -14,13 +14,13 @@ from cqs.model.queue import Queue
 from cqs.model.sharding.shard import shard_of
 from cqs.service import delete, queues
 from cqs.service.moves import tasks as move_tasks
-from cqs.service.moves.runner import BUG, LEASE_MS, TOO_LONG, step
-from cqs.service.moves.targets import NO_QUEUE, NO_SOURCE
+from cqs.service.moves.failures import BUG, NO_QUEUE, NO_SOURCE, TOO_LONG
 from cqs.service.peek import peek
 from cqs.service.receive import ReceiveRequest, receive
 from cqs.service.send import MessageInput, send
 from cqs.store.interface import Move, MoveStatus
 from tests.support.engine import Bench, make_bench, no_pause, sleeping
+from tests.support.moves import step
 from tests.support.waiting import yield_until
 from tests.unit.service.moves.dead_letters import bury, carry_out, is_active, newest, one_pair, running, source_of
 
@@ -38,7 +38,7 @@ async def test_messages_go_back_to_their_sources() -> None:
     assert await bench.bodies(bills) == ["b1"]
     assert await bench.stored(dead) == []
     task = newest(bench, dead)
-    assert (task.status, task.moved, task.to_move, task.failure) == (MoveStatus.COMPLETED, 3, 3, "")
+    assert (task.status, task.moved, task.total, task.failure) == (MoveStatus.COMPLETED, 3, 3, "")
     assert await bench.store.move_tasks() == [task]
 
 
@@ -148,7 +148,7 @@ async def test_bodies_beyond_the_memory_budget_are_moved_too() -> None:
     assert await bench.bodies(orders) == ["one", "two"]
 
 
-async def test_expired_messages_are_deleted_and_not_moved() -> None:
+async def test_expired_messages_are_not_moved() -> None:
     bench = await make_bench()
     orders, dead = await one_pair(bench, "old")
     bench.clock.advance_ms(dead.settings.retention_ms - 1)
@@ -156,11 +156,8 @@ async def test_expired_messages_are_deleted_and_not_moved() -> None:
 
     await move_tasks.start(bench.engine, dead.arn, "", 0)
     await carry_out(bench)
-    await bench.engine.background.drain()
 
-    assert await bench.bodies(orders) == ["new"]
-    assert await bench.stored(dead) == []
-    assert len(bench.listener.of("expired")) == 1
+    assert (await bench.bodies(orders), newest(bench, dead).status) == (["new"], MoveStatus.COMPLETED)
 
 
 async def test_move_wakes_a_waiting_receive() -> None:
@@ -220,8 +217,8 @@ async def test_batch_that_was_taken_before_a_cancel_stays(monkeypatch: pytest.Mo
     handle = await move_tasks.start(bench.engine, dead.arn, "", 0)
     take = bench.engine.coherence.transfer.take
 
-    async def take_and_cancel(shard: Queue, request: TakeRequest) -> object:
-        taken = await take(shard, request)
+    async def take_and_cancel(shard, addresses):
+        taken = await take(shard, addresses)
         assert await move_tasks.cancel(bench.engine, handle) == 0
         return taken
 
@@ -250,7 +247,7 @@ async def test_running_runner_finds_new_tasks_and_cancels_them() -> None:
 
 async def test_tasks_run_side_by_side() -> None:
     bench = await make_bench()
-    slow_orders, slow_dead = await one_pair(bench, "s1", "s2", "s3")
+    slow_orders, slow_dead = await one_pair(bench, *map(str, range(10)))
     dead = await bench.create("dead-2")
     orders = await source_of(bench, "orders-2", dead)
     await bury(bench, orders, "one")
@@ -261,7 +258,7 @@ async def test_tasks_run_side_by_side() -> None:
         await yield_until(lambda: newest(bench, dead).status is MoveStatus.COMPLETED)
         assert newest(bench, slow_dead).status is MoveStatus.RUNNING
 
-    assert (await bench.counts(slow_orders)).ready < 3
+    assert (await bench.counts(slow_orders)).ready < 10
 
 
 async def test_target_that_disappears_fails_the_task() -> None:
@@ -406,7 +403,7 @@ async def test_move_with_a_lost_answer_is_made_once(is_done: bool, suffix: str) 
     assert newest(bench, dead).moved == 2
 
 
-@pytest.mark.parametrize("call", ["take", "remove", "put"])
+@pytest.mark.parametrize("call", ["take_chosen", "lookup", "remove", "put"])
 async def test_cache_that_fails_delays_the_task_only(call: str) -> None:
     bench = await make_bench()
     orders, dead = await one_pair(bench, "one", "two")
@@ -425,7 +422,7 @@ async def test_a_bug_fails_its_task_and_the_others_go_on() -> None:
     other_orders, other = await one_pair(bench, "two", suffix="2")
     await move_tasks.start(bench.engine, dead.arn, "", 0)
     await move_tasks.start(bench.engine, other.arn, "", 0)
-    bench.cache.fail("take", ZeroDivisionError("a bug"))
+    bench.cache.fail("take_chosen", ZeroDivisionError("a bug"))
 
     await carry_out(bench)
 
@@ -442,17 +439,15 @@ async def deleted_meanwhile(bench: Bench) -> tuple[list[str], list[str]]:
     bench.clock.advance_ms(1_000)
     await bench.cache.reveal(shard_of(dead), dead.settings.retention_ms, 10)
     await move_tasks.start(bench.engine, dead.arn, "", 0)
-    take = bench.cache.take
+    take = bench.cache.take_chosen
 
-    async def take_and_delete(shard: object, request: TakeRequest) -> object:
-        taken = await take(shard, request)  # type: ignore[arg-type]
-        if request.visibility_ms == LEASE_MS and taken.received:
-            await delete.delete(bench.engine, dead, consumers[0].handle)
+    async def take_and_delete(*arguments):
+        taken = await take(*arguments)
+        await delete.delete(bench.engine, dead, consumers[0].handle)
         return taken
 
-    bench.cache.take = take_and_delete  # type: ignore[method-assign,assignment]
+    bench.cache.take_chosen = take_and_delete
     await carry_out(bench)
-    bench.cache.take = take  # type: ignore[method-assign]
     return await bench.bodies(orders), [message.body for message in await bench.stored(dead)]
 
 

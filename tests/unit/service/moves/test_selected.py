@@ -13,12 +13,13 @@ from cqs.model.message import Attribute
 from cqs.model.message_filter import Filter
 from cqs.service import peek
 from cqs.service.engine import Tuning
-from cqs.service.moves import runner, tasks
-from cqs.service.moves.selected import Selected
+from cqs.service.moves import tasks
+from cqs.service.moves.runner import Mover
 from cqs.service.tags import tag
-from cqs.store.interface import Move, MoveStatus, MoveTask
+from cqs.store.interface import Move, MoveStatus
 from tests.support.archives import MINUTE_MS, archive_all, list_bodies, make_archived, put_away
 from tests.support.engine import make_bench
+from tests.support.moves import finish
 from tests.support.shards import HIGH_THROUGHPUT
 from tests.support.waiting import yield_until
 from tests.unit.service.moves.dead_letters import carry_out, newest, running
@@ -99,12 +100,10 @@ async def test_a_whole_archive_is_replayed_once_although_its_messages_come_back(
     handle, replayed = await tasks.start(bench.engine, archive.arn, "", 1), []
 
     for _ in range(4):  # Each step begins anew, as after a restart.
-        await runner.step(bench.engine, handle)
+        await Mover(bench.engine, handle).step()
         replayed += await list_bodies(bench, billing)
         await archive_all(bench, billing)
-    selected = Selected()
-    while await runner.step(bench.engine, handle, selected=selected) is not None:
-        pass
+    await finish(bench.engine, handle)
 
     assert (replayed, newest(bench, archive).status) == (["a1", "a2", "b1"], MoveStatus.COMPLETED)
     assert newest(bench, archive).moved == 3
@@ -151,18 +150,16 @@ async def test_a_step_that_fails_loses_no_match(bench):
     assert await list_bodies(bench, billing) == ["a1", "a2"]
 
 
-async def test_a_version_without_scopes_would_move_nothing(bench):
+async def test_a_task_that_was_stored_without_a_scope_moves_what_was_ready_at_its_start(bench):
     billing, archive = await make_archived(bench)
     await put_away(bench, billing, "a1", "b1")
-    await start(bench, archive, text="b", since_ms=1)
-    stored = msgspec.json.decode(msgspec.json.encode(newest(bench, archive)))
-    assert msgspec.convert(stored, MoveTask) == newest(bench, archive)
+    handle = await start(bench, archive)
+    bench.engine.moves.put(msgspec.structs.replace(newest(bench, archive), scope=None, to_move=2))
+    await put_away(bench, billing, "later")
 
-    del stored["scope"]
-    bench.engine.moves.put(msgspec.convert(stored, MoveTask))
-    await runner.step(bench.engine, stored["handle"])
+    task = await finish(bench.engine, handle)
 
-    assert (await list_bodies(bench, billing), bench.engine.moves.active()) == ([], [])
+    assert (await list_bodies(bench, billing), task.status) == (["a1", "b1"], MoveStatus.COMPLETED)
 
 
 async def test_no_scope_is_stored_beside_an_older_server(bench, monkeypatch):

@@ -5,13 +5,14 @@ import asyncio
 import pytest
 
 from cqs.cluster import leadership
+from cqs.coherence.paths.transfer import HOLD_MS
 from cqs.model.queue import Redrive
 from cqs.service import revisibility
 from cqs.service.moves import tasks as move_tasks
-from cqs.service.moves.runner import LEASE_MS, step
 from cqs.store.interface import MoveStatus
 from tests.support.cluster import Town
 from tests.support.engine import make_bench, no_pause, sleeping
+from tests.support.moves import step
 from tests.support.shards import (
     HIGH_THROUGHPUT,
     create,
@@ -93,7 +94,7 @@ async def test_the_next_leader_finishes_what_a_dead_one_had_taken_from_any_shard
 
     await town.wait_for(carry_out(b), "b", is_working=False)
 
-    b.clock.advance_ms(LEASE_MS)
+    b.clock.advance_ms(HOLD_MS)
     await revisibility.step(b.engine)
     assert sorted(message.body for message in await b.stored(jobs)) == ALL
     assert await receive_all(b, dead) == []

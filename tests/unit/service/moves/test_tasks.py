@@ -9,11 +9,12 @@ import pytest
 
 from cqs.errors import InvalidParameterValue, OverLimit, ResourceNotFound, StoreUnavailable
 from cqs.model import limits
+from cqs.model.message_filter import EVERYTHING
 from cqs.model.queue import QueueName
 from cqs.service import queues
 from cqs.service.moves import tasks as move_tasks
 from cqs.service.moves.table import MoveTable
-from cqs.store.interface import MoveStatus, MoveTask
+from cqs.store.interface import MoveScope, MoveStatus, MoveTask
 from tests.support.engine import ACCOUNT, make_bench
 from tests.unit.service.moves.dead_letters import carry_out, newest, one_pair, source_of, with_dead_letters
 
@@ -35,7 +36,7 @@ async def test_started_task_is_listed_and_stored() -> None:
         source_uid=dead.uid,
         target_arn=orders.arn,
         rate_max=5,
-        to_move=2,
+        scope=MoveScope(EVERYTHING, task.scope.end_id, 2, cutoff=task.scope.end_id),
         started_ms=bench.clock.now_ms(),
     )
     assert await bench.store.move_tasks() == [task]

@@ -23,6 +23,7 @@ from cqs.service.topics import fan_out, signing, topics
 from cqs.store.sqlite.store import SqliteStore
 from cqs.testing.clock import ManualClock
 from tests.support.engine import make_bench
+from tests.support.moves import redrive
 from tests.support.patching import replace_in
 from tests.unit.service.topics.publishing import create_topic, listen, publish, recover, subscribe, take_bodies
 
@@ -69,7 +70,7 @@ async def test_a_fifo_topic_gives_no_group_to_a_standard_queue_unless_it_is_a_po
         if route == "redriven":
             await publish(bench, topic, message)
             queue = await bench.create(kind, tags)
-            await recover(bench, topic, subscription).redrive(None)
+            await redrive(recover(bench, topic, subscription))
         else:
             queue = await bench.create(kind, tags)
             await publish(bench, topic, message)

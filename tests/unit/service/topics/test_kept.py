@@ -10,10 +10,12 @@ from cqs.errors import InvalidParameterValue, StoreUnavailable
 from cqs.model.message import Attribute
 from cqs.model.topic import KEPT_ACCOUNT, Notification
 from cqs.service import queues, revisibility
+from cqs.service.moves.table import RUNNING_ALREADY
 from cqs.service.topics import copy_queues, kept, subscriptions, topics
 from cqs.store.sqlite.store import SqliteStore
 from cqs.testing.clock import ManualClock
 from tests.support.engine import make_bench
+from tests.support.moves import finish, redrive
 from tests.unit.service.topics.publishing import create_topic, publish, recover, subscribe, take_bodies
 
 
@@ -147,8 +149,11 @@ async def test_copies_wait_for_the_next_subscription_of_their_queue_and_only_an_
 
 
 @pytest.mark.parametrize("dead_letters", ["", "dead.fifo"])
-@pytest.mark.parametrize("step", ["append", "delete"])
-async def test_a_redrive_that_broke_off_gives_a_fifo_queue_each_copy_once_in_order(bench, step, dead_letters):
+@pytest.mark.parametrize("step", ["claim", "move"])
+async def test_a_redrive_that_broke_off_gives_a_fifo_queue_each_copy_once_in_order(
+    bench, monkeypatch, step, dead_letters
+):
+    monkeypatch.setattr("cqs.service.moves.runner.BATCH_MAX", 10)
     await bench.create("dead.fifo")
     topic, recovery = await start(bench, ".fifo", dead_letters=dead_letters)
     bodies = [str(number) for number in range(25)]
@@ -158,9 +163,10 @@ async def test_a_redrive_that_broke_off_gives_a_fifo_queue_each_copy_once_in_ord
     queue = await bench.create("gone.fifo")
     bench.store.fail(step, StoreUnavailable("disk full"), after=1)
 
+    handle = await recovery.redrive(is_dead_letters=bool(dead_letters))
     with pytest.raises(StoreUnavailable):
-        await recovery.redrive(None, is_dead_letters=bool(dead_letters))
-    await recovery.redrive(None, is_dead_letters=bool(dead_letters))
+        await finish(bench.engine, handle)
+    await finish(bench.engine, handle)
 
     assert await take_bodies(bench, queue) == bodies
 
@@ -171,10 +177,11 @@ async def test_concurrent_redrives_send_once_and_only_what_the_queue_takes(bench
     queue = await bench.create("gone", message_size_max=1_024)
     bench.slow()
 
-    await asyncio.gather(recovery.redrive(None), recovery.redrive(None))
+    first, second = await asyncio.gather(redrive(recovery), redrive(recovery), return_exceptions=True)
+    assert (first.status, first.stayed, str(second)) == ("FAILED", 1, RUNNING_ALREADY)
     assert await take_bodies(bench, queue) == ["short"]
     await queues.change_settings(bench.engine, queue, {"message_size_max": 2_048})
-    await recovery.redrive(None)
+    await redrive(recovery)
     assert await take_bodies(bench, queue) == ["x" * 2_000]
 
 
@@ -187,13 +194,14 @@ async def test_the_only_successor_of_an_ended_subscription_gets_its_dead_letters
     _, new = await start(bench, queue="new", dead_letters="dead", is_raw=False)
     queue = await bench.create("new")
 
-    async def redrive():
+    async def count_moved_and_skipped():
         current = await topics.find(bench.engine, topic.key)
-        return await recover(bench, current, new.subscription).redrive(None, is_dead_letters=True)
+        task = await redrive(recover(bench, current, new.subscription), is_dead_letters=True)
+        return task.moved, task.skipped
 
-    assert await redrive() == (0, [], None, 1)
+    assert await count_moved_and_skipped() == (0, 1)
     await subscriptions.unsubscribe(bench.engine, topic, other.subscription.id)
-    assert await redrive() == (1, [], None, 0)
+    assert await count_moved_and_skipped() == (1, 0)
     assert [json.loads(body)["Message"] for body in await take_bodies(bench, queue)] == ["one"]
 
 
@@ -206,10 +214,10 @@ async def test_a_shared_dead_letter_queue_returns_only_the_letters_of_the_subscr
     targets = [await bench.create(name) for name in ("raw", "wrapped")]
 
     for recovery in (wrapped, raw):
-        await recovery.redrive(None, is_dead_letters=True)
+        await redrive(recovery, is_dead_letters=True)
 
     (body,), (envelope,), (_left,) = [await take_bodies(bench, queue) for queue in (*targets, dead)]
     assert (body, json.loads(envelope)["UnsubscribeURL"][-36:]) == ("one", wrapped.subscription.id)
     await start(bench, queue="raw-too", dead_letters="dead")
     with pytest.raises(InvalidParameterValue, match="can't be told apart"):
-        await raw.redrive(None, is_dead_letters=True)
+        await redrive(raw, is_dead_letters=True)

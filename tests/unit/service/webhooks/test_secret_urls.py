@@ -8,6 +8,7 @@ from cqs.model.identity import Caller
 from cqs.service.topics import kept, subscriptions, topics
 from cqs.service.webhooks import confirmation
 from tests.support.engine import ACCOUNT
+from tests.support.moves import redrive
 from tests.unit.service.topics.publishing import create_topic, recover
 from tests.unit.service.webhooks.posting import Calls, find_backlog, settle
 from tests.unit.telemetry.journal.publishing import Publishing
@@ -23,7 +24,7 @@ async def test_what_is_told_of_an_undeliverable_copy_has_only_the_host(tmp_path,
     await subscriptions.subscribe(engine, topic, webhook)
     topic = await topics.find(engine, topic.key)
     with pytest.raises(InvalidParameterValue) as unconfirmed:
-        await recover(bench, topic, webhook).redrive(None)
+        await redrive(recover(bench, topic, webhook))
     await confirmation.confirm(engine, topic, webhook.token, is_authenticated=False)
 
     with capture_logs() as logs:

@@ -1,0 +1,106 @@
+"""Tells which subscription an undelivered copy belongs to, and gives the copy the form that the subscriber takes. An
+undelivered copy is either a dead letter of the subscription, or a kept copy (`cqs.service.topics.kept`)."""
+
+import re
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from cqs.model.message import Message
+from cqs.model.queue import Queue, name_of_arn
+from cqs.model.topic import KEPT_ACCOUNT, Subscription, Topic
+from cqs.service import send
+from cqs.service.engine import Engine
+from cqs.service.message_rules import MessageInput
+from cqs.service.topics import kept, rules, topics
+from cqs.service.topics.fan_out import fit_groups
+from cqs.service.webhooks import backlog
+from cqs.service.webhooks.backlog import Form, Heading
+
+_ENVELOPE_START = re.compile(r'{\n  "Type" : "Notification",\n  "MessageId" : "([0-9a-f-]{36})"')
+_ENVELOPE_END = re.compile(r'Action=Unsubscribe&SubscriptionArn=[^"]+:([^":]+):([0-9a-f-]{36})"\n}\Z')
+_END_MAX = 512
+
+
+class Subscriber(NamedTuple):
+    """Holds a subscription with its topic."""
+
+    topic: Topic
+    subscription: Subscription
+
+    @property
+    def arn(self) -> str:
+        return self.topic.build_arn(self.subscription)
+
+    @property
+    def account(self) -> str:
+        """The account of the subscribed queue, or of the webhook's owner."""
+        name = name_of_arn(self.subscription.endpoint) if self.subscription.is_queue else None
+        return name.account if name else self.subscription.owner
+
+    async def find_queue(self, engine: Engine) -> Queue | None:
+        """Returns the subscribed queue, if it exists, or a webhook's backlog. Raises as `queues.create`."""
+        if self.subscription.is_queue:
+            return engine.registry.of_arn(self.subscription.endpoint)
+        return await backlog.find_or_create(engine, self.topic, self.subscription)
+
+    def restore(self, engine: Engine, target: Queue, held: Message) -> Message:
+        """Returns the copy as its publish would have stored it in the queue of `find_queue`. Raises the SqsError of a
+        rule of that queue which the copy violates."""
+        copy = kept.split_reason(held)[0]
+        if not self.subscription.is_queue:
+            return replace(copy, attributes=_add_heading(copy).attributes, group=None, dedup_id=None)
+        dedup_id = copy.message_id if target.settings.is_fifo else None
+        given = MessageInput(copy.body, copy.attributes, None, copy.trace_header, copy.group, dedup_id)
+        given = send.check(engine, target, fit_groups(self.topic, target, [given])[0])
+        return replace(copy, group=given.group, dedup_id=dedup_id)
+
+
+async def find_subscribers(engine: Engine, arns: Iterable[str]) -> list[Subscriber]:
+    """Returns those of the subscriptions that still exist and are confirmed. Raises StoreUnavailable."""
+    found = []
+    for arn in arns:
+        topic_arn, subscription_id = rules.parse_subscription_arn(arn)
+        topic = await topics.find(engine, rules.parse_arn(topic_arn))
+        if topic and (subscription := topic.find_subscription(subscription_id)) and not subscription.is_pending:
+            found.append(Subscriber(topic, subscription))
+    return found
+
+
+def find_owner(subscribers: Iterable[Subscriber], source: Queue, held: Message) -> Subscriber | None:
+    """Returns the subscriber to which a message of `source` belongs, if any. An envelope names its subscription. Of a
+    raw copy it is only known that a topic of a certain account has sent it."""
+    if source.account == KEPT_ACCOUNT:
+        return next(iter(subscribers), None)
+    if held.source_arn:
+        return None
+    named = _ENVELOPE_END.search(held.body[-_END_MAX:])
+    for one in subscribers:
+        if one.topic.account == held.sender_id and (
+            _is_named(one, *named.groups()) if named else one.subscription.is_raw
+        ):
+            return one
+    return None
+
+
+def _is_named(subscriber: Subscriber, topic_name: str, subscription_id: str) -> bool:
+    """Returns whether an envelope with these names is for the subscriber. If the named subscription has ended, say for
+    a new URL, its letters go to the topic's only subscription with this dead-letter queue."""
+    topic, subscription = subscriber
+    if subscription_id == subscription.id:
+        return True
+    if topic_name != topic.name or topic.find_subscription(subscription_id) or subscription.is_raw:
+        return False
+    dead = name_of_arn(subscription.dead_letter_arn)
+    return [one.id for one in topic.subscriptions if name_of_arn(one.dead_letter_arn) == dead] == [subscription.id]
+
+
+def _add_heading(copy: Message) -> MessageInput:
+    """Returns the copy with the heading that a webhook's backlog needs. A dead letter has none. An envelope tells the
+    id of its publish; a raw copy goes on under its own."""
+    message, heading = backlog.split_heading(copy)
+    if heading is None:
+        named = _ENVELOPE_END.search(message.body[-_END_MAX:]) and _ENVELOPE_START.match(message.body)
+        heading = Heading(Form.ENVELOPE, named[1]) if named else Heading(Form.RAW, message.message_id)
+    return heading.attach(MessageInput(message.body, message.attributes))
