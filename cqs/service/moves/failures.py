@@ -15,9 +15,10 @@ FULL = "OverLimit"
 BUG = "InternalError: the server met a bug, which its log shows. The messages that were not moved are still there."
 UNSUBSCRIBED = "The subscription has ended. The messages that were not moved are still there."
 
+_TIME_MAX = counted(MOVE_TASK_MS_MAX // 3_600_000, "hour")
 _BARE_CODES = {
     NO_QUEUE: "The source queue or the destination was deleted during the move.",
-    TOO_LONG: f"The move did not end within {MOVE_TASK_MS_MAX // 3_600_000} hours. Start it again to move the rest.",
+    TOO_LONG: f"The move did not end within {_TIME_MAX}. Start it again to move the rest.",
 }
 _CODE = re.compile(r"\A[\w.]+: ")
 

@@ -15,7 +15,6 @@ from cqs.errors import StoreUnavailable
 from cqs.model.message import Message
 from cqs.model.queue import Queue
 from cqs.server.runtime import backends, wiring
-from cqs.service.datacenters.reconciliation import _Name
 from cqs.store.backend import MemoryBackend
 from cqs.store.global_store import GlobalStore
 from cqs.store.identity import MemoryIdentities
@@ -49,7 +48,7 @@ async def test_a_message_that_is_read_in_all_data_centres_can_be_moved(is_on, mo
     engine = await build_engine(monkeypatch, Sealing(keys, is_on), keys)
 
     (found,) = await engine.cluster.global_store.read(ORPHAN, [1])
-    move = _Name._build_move(SimpleNamespace(engine=engine), TARGET, found)
+    move = engine.coherence.transfer.plan(TARGET, found)
     await engine.store.move(ORPHAN, TARGET, [move])
 
     assert [one.body for one in await engine.store.read(TARGET, [move.message.address])] == ["secret"]
