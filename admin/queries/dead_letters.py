@@ -5,7 +5,6 @@ from collections.abc import Iterable
 
 import msgspec
 
-from cqs.model import ids
 from cqs.model.letter_kind import Kind, read_error
 from cqs.model.message import Message
 
@@ -37,8 +36,3 @@ def explain(message: Message) -> str:
     if not message.earlier_receives:
         return f"It left {name} without being received."
     return f"Received {times(message.earlier_receives)} before it left {name}."
-
-
-def arrived_ms(message: Message) -> int:
-    """Returns when the message arrived in this queue, which is when its address was assigned."""
-    return ids.ms_of(message.address)

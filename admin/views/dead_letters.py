@@ -19,7 +19,7 @@ from cqs.service.peek import Peeked, browse
 from ..context import RequestContext
 from ..forms.filter import read_wanted_id
 from ..forms.letter_filter import LetterFilter, read_letter_filter
-from ..queries.dead_letters import Group, arrived_ms, explain, grouped
+from ..queries.dead_letters import Group, explain, grouped
 from ..queries.home import read_home_status
 from ..queries.moves import find_running, refresh_tasks
 from ..queries.queue_list import QueueListOptions, find
@@ -157,7 +157,7 @@ async def _scan(context: RequestContext, queue: Queue, within: LetterFilter) -> 
     cursor; None = the end."""
     page = await browse(context.console.engine, queue, State.READY, SCANNED_MAX, read_cursor(context), within)
     letters = [
-        DeadLetter(one, classify(one.message), explain(one.message), arrived_ms(one.message))
+        DeadLetter(one, classify(one.message), explain(one.message), one.message.arrival_ms)
         async for one in _take_turns(page.found, lambda one: one)
     ]
     return letters, page.after

@@ -89,6 +89,8 @@ class KeyRing:
         self._digest_key = b""
         self.is_for_all = False
         """Whether the store has a data key of a server that encrypts all messages."""
+        self.for_all_ms = 0
+        """When the first such server started, if there is one."""
         self._began_ms = 0
         self._is_on_request = False
         self._adding: asyncio.Task[Wrapped] | None = None
@@ -121,6 +123,7 @@ class KeyRing:
         self.stored = stored
         self.can_encrypt = self._chosen in list_data_keys(stored)
         self.is_for_all = has_encrypted_all(stored)
+        self.for_all_ms = min((key.created_ms for key in stored.data_keys if not key.is_on_request), default=0)
         self._sealing_keys.update(_unwrap(list_sealing_keys(stored), self.master).values())
         for key, secret in _unwrap(list_data_keys(stored), self.master).items():
             self._data_keys[_build_head(key)] = AESSIV(secret)

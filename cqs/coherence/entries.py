@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from cqs.cache.interface import Entry, Received, State
 from cqs.cache.sends import SentEntry
 from cqs.coherence.shared import Mechanism
-from cqs.model.message import Message
+from cqs.model.message import Message, is_backing_off
 from cqs.model.queue import Queue
 from cqs.store.interface import READ_AT_ONCE, Lease, Stored
 
@@ -39,7 +39,9 @@ class Entries(Mechanism):
             )
             if type(entry) is SentEntry:
                 entry.invocation = one.invocation
-            if (is_fifo or one.visible_ms) and (until_ms := _delayed_until_ms(newest, one.sent_ms, one.visible_ms)):
+            if is_fifo and one.visible_ms and is_backing_off(one.sent_ms, one.visible_ms):
+                _back_off(entry, one.visible_ms, self.clock.now_ms())
+            elif (is_fifo or one.visible_ms) and (until_ms := _delayed_until_ms(newest, one.sent_ms, one.visible_ms)):
                 entry.state, entry.visible_ms = State.DELAYED, until_ms
             entries.append(entry)
         return entries
@@ -85,6 +87,9 @@ def to_entry(queue: Queue, stored: Stored, now_ms: int) -> Entry:
         if queue.flow is not None and (free_ms := compute_free_ms(queue, lease)) > now_ms:
             entry.state, entry.visible_ms = State.DELAYED, free_ms
             return entry
+    elif queue.settings.is_fifo and is_backing_off(stored.sent_ms, stored.visible_ms):
+        _back_off(entry, stored.visible_ms, now_ms)
+        return entry
     delayed_until_ms = _delayed_until_ms(queue, stored.sent_ms, stored.visible_ms)
     if lease is None and delayed_until_ms > now_ms:
         entry.state, entry.visible_ms = State.DELAYED, delayed_until_ms
@@ -106,6 +111,13 @@ def to_state(queue: Queue, lease: Lease) -> State:
     from `cqs.coherence.loading.deadlines`."""
     is_delayed = not lease.receive_number or (queue.pool is not None and not lease.first_receive_ms)
     return State.DELAYED if is_delayed else State.IN_FLIGHT
+
+
+def _back_off(entry: Entry, until_ms: int, now_ms: int) -> None:
+    """Gives an imported FIFO message the receive that began its back-off. A cache holds back the group of a delayed
+    message that has been received, and does not apply the queue's delay to it."""
+    entry.receive_count = entry.receive_number = 1
+    entry.state, entry.visible_ms = State.DELAYED if until_ms > now_ms else State.READY, until_ms
 
 
 def _delayed_until_ms(queue: Queue, sent_ms: int, visible_ms: int) -> int:

@@ -4,8 +4,8 @@
     ───── here ─────
     stores, Redis           Message(SEALED_BODY, one attribute with the ciphertext of these four, …)
 
-Either all messages are encrypted, or only those of the queues that ask for it. A message that is moved out of such a
-queue stays encrypted in the store, as on AWS, and a dead letter also in Redis.
+Either all messages are encrypted, or only those of the queues that ask for it. A message that was encrypted once says
+so (`Message.is_encrypted`), and is encrypted in every queue to which it is moved or copied.
 
 The code above knows only plain messages, and the code below keeps a sealed (encrypted) message like any other. A
 ciphertext is bound to the message's place: the storage id of its shard, and its address there. So a moved message is
@@ -17,11 +17,11 @@ after a partition it can reach other data centres long after its messages. So it
 them has it.
 """
 
+import random
 import re
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from itertools import batched
 
 import msgspec
 import structlog
@@ -32,18 +32,21 @@ from cqs.auth.key_ring import KeyRing, UnknownDataKey, read_key_id
 from cqs.cache.interface import CONTENT_BYTES_MAX, Entry, QueueCache, Received, Residency, Taken, TakeRequest
 from cqs.coherence.registry import Registry
 from cqs.errors import OutcomeUnknown, UnsupportedOperation
-from cqs.model import ids
+from cqs.model import ids, limits
 from cqs.model.identity import Identities
 from cqs.model.message import SEALED_BODY, Attribute, Message
 from cqs.model.queue import Queue
 from cqs.model.sharding.shard import Shard
 from cqs.store.global_store import GlobalStore
-from cqs.store.interface import READ_AT_ONCE, Claim, Move, Store, Wanted
+from cqs.store.interface import Claim, Move, Store, Wanted
 from cqs.telemetry.metrics.timed import wrapped
 from cqs.util.clock import Clock, SystemClock
 
 POSTPONE_S = 1.0
 """How long a server that has found an older one waits before it looks again."""
+SWITCH_MS = limits.DEDUP_WINDOW_MS + 30_000
+"""How long after a switch of encryption the store may have deduplication ids in their earlier form: their window, and
+the time that nodes need to learn of the switch."""
 _SHA_256 = re.compile(r"[0-9a-f]{64}")
 _log = structlog.get_logger("cqs.store")
 
@@ -70,6 +73,11 @@ class Sealing:
     is_on_request: bool = False
     clock: Clock = field(default_factory=SystemClock)
     _postponed_until_s: float = field(default=0, init=False)
+    probes: ids.Addresses = field(init=False)
+    """Gives the addresses of claims that only look for an earlier send, and never get a message."""
+
+    def __post_init__(self) -> None:
+        self.probes = ids.Addresses(self.clock, random.Random())
 
     def wrap_store(self, store: Store, everywhere: GlobalStore | None = None) -> Store:
         """Returns the store with encryption around it. `everywhere` is needed if there are other data centres."""
@@ -92,6 +100,14 @@ class Sealing:
     def covers(self, queue: Queue) -> bool:
         """Returns whether the queue's new messages are to be encrypted."""
         return self.is_on or (self.is_on_request and queue.settings.asks_for_encryption)
+
+    def has_switched(self, queue: Queue) -> bool:
+        """Returns whether the queue's deduplication ids may have changed their form within the last SWITCH_MS: by its
+        own setting, or because the servers have begun to encrypt all messages."""
+        keys, switched_ms = self.keys, queue.encryption_switched_ms
+        if keys.is_for_all:
+            switched_ms = keys.for_all_ms if queue.created_ms < keys.for_all_ms else 0
+        return switched_ms > 0 and keys.has_data_keys and self.clock.now_ms() < switched_ms + SWITCH_MS
 
     async def choose_key(self) -> bool:
         """Makes sure that a data key is chosen, and returns True. Returns False while an older server shares the
@@ -141,6 +157,10 @@ def _seal(keys: KeyRing, storage_id: int, message: Message, head: bytes = b"") -
     return replace(message, body=SEALED_BODY, attributes=(sealed,), trace_header=None, dedup_id=None, md5=b"")
 
 
+def _has_encrypted(messages: Sequence[Message]) -> bool:
+    return True in [one.is_encrypted for one in messages]
+
+
 def _is_sealed(message: Message) -> bool:
     """Returns whether the message is encrypted. A topic's copy can have any body, but always has an attribute with a
     name."""
@@ -150,7 +170,7 @@ def _is_sealed(message: Message) -> bool:
 def _unseal(keys: KeyRing, storage_id: int, message: Message) -> Message:
     """Decrypts a message. Raises as `KeyRing.decrypt`."""
     secret = _decode(keys.decrypt(message.attributes[0].value, b"%d %d" % (storage_id, message.address)))
-    return replace(message, **msgspec.structs.asdict(secret))
+    return replace(message, is_encrypted=True, **msgspec.structs.asdict(secret))
 
 
 @dataclass(frozen=True, slots=True)
@@ -168,27 +188,32 @@ class _SealedStore:
         return self.sealing.keys
 
     async def append(self, queue: Queue, messages: Sequence[Message]) -> None:
-        if self.sealing.covers(queue):
+        if self.sealing.covers(queue) or _has_encrypted(messages):
             messages = await self._seal_all(queue, messages)
         await self.store.append(queue, messages)
 
     async def append_all(self, parts: Sequence[tuple[Queue, Sequence[Message]]]) -> None:
         covers = self.sealing.covers
         await self.store.append_all(
-            [(queue, await self._seal_all(queue, some) if covers(queue) else some) for queue, some in parts]
+            [
+                (queue, await self._seal_all(queue, some) if covers(queue) or _has_encrypted(some) else some)
+                for queue, some in parts
+            ]
         )
 
     async def _seal_all(self, queue: Queue, messages: Sequence[Message]) -> Sequence[Message]:
         if not await self.sealing.choose_key():
             return messages
-        return [_seal(self.keys, queue.storage_id, one) for one in messages]
+        is_asked = self.sealing.covers(queue)
+        return [_seal(self.keys, queue.storage_id, one) if is_asked or one.is_encrypted else one for one in messages]
 
     async def move(self, source: Queue, target: Queue, moves: Sequence[Move]) -> list[Message]:
-        is_asked = self.sealing.covers(source) or self.sealing.covers(target)
-        if not ((is_asked or await self._has_sealed(source, moves)) and await self.sealing.choose_key()):
-            return await self.store.move(source, target, moves)
         plain = {one.message.address: one.message for one in moves}
-        head = self.heads_in_doubt.get(addresses := frozenset(plain), self.keys.head)
+        addresses = frozenset(plain)
+        is_asked = self.sealing.covers(source) or self.sealing.covers(target) or addresses in self.heads_in_doubt
+        if not ((is_asked or _has_encrypted(list(plain.values()))) and await self.sealing.choose_key()):
+            return await self.store.move(source, target, moves)
+        head = self.heads_in_doubt.get(addresses, self.keys.head)
         sealed = [Move(one.old_address, _seal(self.keys, target.storage_id, one.message, head)) for one in moves]
         try:
             moved = await self.store.move(source, target, sealed)
@@ -196,37 +221,42 @@ class _SealedStore:
             self.heads_in_doubt[addresses] = head
             raise
         self.heads_in_doubt.pop(addresses, None)
-        return [plain[one.address] for one in moved]
-
-    async def _has_sealed(self, source: Queue, moves: Sequence[Move]) -> bool:
-        """Returns whether one of the messages is encrypted although its queue does not ask for that, as a dead letter
-        may be. The repeat of a move may find none of them in the source, so it follows the first attempt."""
-        if not self.keys.has_data_keys:
-            return False
-        if frozenset(one.message.address for one in moves) in self.heads_in_doubt:
-            return True
-        for part in batched((one.old_address for one in moves), READ_AT_ONCE, strict=False):
-            if any(map(_is_sealed, await self.read_sealed(source, part))):
-                return True
-        return False
+        return [replace(plain[one.address], is_encrypted=True) for one in moved]
 
     async def claim(self, queue: Queue, wanted: Sequence[Wanted], window_ms: int) -> list[Claim]:
-        return await self.store.claim(queue, await self._hide_digests(queue, wanted), window_ms)
+        return await self.store.claim(queue, await self._hide_digests(queue, wanted, window_ms), window_ms)
 
     async def claim_all(self, parts: Sequence[tuple[Queue, Sequence[Wanted]]], window_ms: int) -> list[list[Claim]]:
-        hidden = [(queue, await self._hide_digests(queue, wanted)) for queue, wanted in parts]
+        hidden = [(queue, await self._hide_digests(queue, wanted, window_ms)) for queue, wanted in parts]
         return await self.store.claim_all(hidden, window_ms)
 
-    async def _hide_digests(self, queue: Queue, wanted: Sequence[Wanted]) -> Sequence[Wanted]:
+    async def _hide_digests(self, queue: Queue, wanted: Sequence[Wanted], window_ms: int) -> Sequence[Wanted]:
         """Replaces each deduplication id that may be the digest of a body with a keyed digest, if the queue is
-        encrypted. In a store that has ever encrypted all messages that goes on for all queues, so that switching it
-        off does not end the open windows."""
-        if self.keys.is_for_all or (self.sealing.covers(queue) and await self.sealing.choose_key()):
-            wanted = [
-                replace(one, dedup_id=self.keys.digest(one.dedup_id)) if _SHA_256.fullmatch(one.dedup_id) else one
-                for one in wanted
-            ]
-        return wanted
+        encrypted. In a store that has ever encrypted all messages that goes on for all queues. Soon after a switch, an
+        id whose window is open in the earlier form keeps that form."""
+        is_hiding = self.keys.is_for_all or (self.sealing.covers(queue) and await self.sealing.choose_key())
+        has_switched = self.sealing.has_switched(queue)
+        if not (is_hiding or has_switched):
+            return wanted
+        hidden = [
+            replace(one, dedup_id=self.keys.digest(one.dedup_id)) if _SHA_256.fullmatch(one.dedup_id) else one
+            for one in wanted
+        ]
+        present, earlier = (hidden, wanted) if is_hiding else (wanted, hidden)
+        if not has_switched:
+            return present
+        changed = [old for old, new in zip(earlier, present, strict=True) if old is not new]
+        taken = await self._filter_taken(queue, changed, window_ms) if changed else set()
+        return [old if old.address in taken else new for old, new in zip(earlier, present, strict=True)]
+
+    async def _filter_taken(self, queue: Queue, wanted: Sequence[Wanted], window_ms: int) -> set[int]:
+        """Returns the addresses of the requests whose ids belong to earlier sends. It claims and releases the ids,
+        since only a claim waits for an append that is under way."""
+        probes = self.sealing.probes.take(len(wanted), self.store.partition_count)
+        asked = [replace(one, address=probe) for one, probe in zip(wanted, probes, strict=True)]
+        claims = await self.store.claim(queue, asked, window_ms)
+        await self.store.release(queue, [claim.address for claim in claims if claim.is_new])
+        return {one.address for one, claim in zip(wanted, claims, strict=True) if claim.address not in probes}
 
     async def read(self, queue: Queue, addresses: Sequence[int]) -> list[Message]:
         stored = await self.read_sealed(queue, addresses)
@@ -267,18 +297,14 @@ class _SealedCache:
         return self.sealing.keys
 
     async def put(self, shard: Shard, entries: Sequence[Entry], epoch: int | None = None, window: int = 0) -> Residency:
-        if self._covers(shard) or self._has_dead_letter(one.message for one in entries):
+        if self._covers(shard) or any(one.message and one.message.is_encrypted for one in entries):
             entries = [replace(one, message=self._seal_small(shard, one.message)) for one in entries]
         return await self.cache.put(shard, entries, epoch, window)
 
     async def add_contents(self, shard: Shard, epoch: int, messages: Sequence[Message]) -> int:
-        if self._covers(shard) or self._has_dead_letter(messages):
+        if self._covers(shard) or _has_encrypted(messages):
             messages = [one for message in messages if (one := self._seal_small(shard, message)) is not None]
         return await self.cache.add_contents(shard, epoch, messages)
-
-    def _has_dead_letter(self, messages: Iterable[Message | None]) -> bool:
-        """Returns whether one of the messages is a dead letter that may have come from an encrypted queue."""
-        return self.keys.has_data_keys and any(one is not None and one.source_arn for one in messages)
 
     def _covers(self, shard: Shard) -> bool:
         """Returns whether the shard's contents are to be encrypted. A queue that is gone may have asked for that."""

@@ -128,6 +128,14 @@ SUBSCRIPTION_MOVES = Feature(
     "subscription moves", "Redrives of a subscription's messages need", 1, False,
     ("MoveScope.subscription_arns", "MoveScope.is_of_subscription", "MoveTask.owner"),
 )  # fmt: skip
+WHOLE_IMPORTS = Feature(
+    "whole imports", "Imports that keep the times and the encryption of messages need", 1, False,
+    ("Message.arrived_ms", "Message.is_encrypted", "_Meta.arrived_ms", "_Content.arrived_ms"),
+)  # fmt: skip
+ENCRYPTION_SWITCHES = Feature(
+    "encryption switches", "Deduplication across a switch of encryption needs", 1, False,
+    ("Queue.encryption_switched_ms", "Topic.encryption_switched_ms"), is_guarded=False,
+)  # fmt: skip
 
 FEATURES = tuple(one for one in list(globals().values()) if isinstance(one, Feature))
 NAMES = tuple(one.name for one in FEATURES)

@@ -69,12 +69,21 @@ class Message(msgspec.Struct, frozen=True, gc=False):
     """How often it was received before it went to the dead-letter queue: SQS counts across queues."""
     earlier_first_ms: int = 0
     """When the first of those earlier receives happened."""
+    arrived_ms: int = 0
+    """Of an imported message, its `arrival_ms` in the queue that it came from; otherwise 0."""
     invocation: Invocation | None = None
     """The call that sent it, by which a retry is recognized."""
+    is_encrypted: bool = False
+    """Whether it is to be stored encrypted in any queue, also in one that does not ask for that. Copies inherit it."""
 
     @property
     def message_id(self) -> str:
         return self.moved_id or ids.text_of(self.address)
+
+    @property
+    def arrival_ms(self) -> int:
+        """When it was sent or moved to its queue. An import keeps this time."""
+        return self.arrived_ms or ids.ms_of(self.address)
 
     @property
     def size(self) -> int:
@@ -89,6 +98,12 @@ class Message(msgspec.Struct, frozen=True, gc=False):
         for attribute in self.attributes:
             weight += len(attribute.value)
         return weight
+
+
+def is_backing_off(sent_ms: int, visible_ms: int) -> bool:
+    """Returns whether a FIFO message with these times was imported during a back-off, which ends at `visible_ms`. Every
+    other FIFO message has its queue's delay, which is a whole number of seconds."""
+    return visible_ms > 0 and (visible_ms - sent_ms) % 1_000 > 0
 
 
 def format_sequence(sequence: int) -> str:

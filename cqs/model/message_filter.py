@@ -2,7 +2,7 @@
 
 Times are those of a message's arrival in its queue: its send, its move to a dead-letter queue, or the delete that
 archived it. An address begins with that time, so a range of times is a range of addresses, and nothing outside it is
-read.
+read. Only an imported message has arrived before the time in its address (`cqs.service.arrivals`).
 """
 
 import re
@@ -30,6 +30,7 @@ class Filter(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     message_id: str | None = None
     """The id of a message or of a job."""
     any_id: frozenset[str] | None = None
+    """With ids, a range of times only says where their addresses lie."""
     group: str | None = None
     tenant: str | None = None
     attribute: str | None = None
@@ -64,7 +65,7 @@ class Filter(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def end(self) -> int:
-        """A number above every address that may match."""
+        """A number above every address that may match, except those of imported messages."""
         return ids.END if self.until_ms is None else min(ids.first_at(self.until_ms), ids.END)
 
     def check_times(self) -> None:
@@ -73,9 +74,8 @@ class Filter(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
             raise InvalidParameterValue('The time "since" is after the time "until", so nothing can match.')
 
     def admits(self, address: int, group: str | None) -> bool:
-        """Returns whether the time, group and tenant match, which can be told without reading the message."""
-        is_in_time = self.start <= address < self.end
-        return is_in_time and self.group in (None, group or "") and self.tenant in (None, tenant_of(group))
+        """Returns whether a message may match, as far as that can be told without reading it."""
+        return self.start <= address and self.group in (None, group or "") and self.tenant in (None, tenant_of(group))
 
     def matches(self, message: Message) -> bool:
         """Returns whether the message meets all conditions."""
@@ -90,10 +90,15 @@ class Filter(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         """Returns whether the message meets the conditions that `matches_kind` leaves out."""
         return (
             self.admits(message.address, message.group)
+            and self._is_in_time(message)
             and self._has_fields(message)
             and (self.search is None or _is_found(message, self.search))
             and (self.json_path is None or self._has_json(message.body) or self._has_published_json(message.body))
         )
+
+    def _is_in_time(self, message: Message) -> bool:
+        at_ms = message.arrival_ms if self.any_id is None else ids.ms_of(message.address)
+        return (self.since_ms or 0) <= at_ms and (self.until_ms is None or at_ms < self.until_ms)
 
     def _has_fields(self, message: Message) -> bool:
         if self.source not in (None, (message.source_arn or "").rpartition(":")[2]):

@@ -128,6 +128,8 @@ class Queue(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """The end of a pause that does not depend on the tag."""
     flow: Flow | None = None
     """The flow controls that its tags have set, or None if it has none."""
+    encryption_switched_ms: int = 0
+    """When it last began or ceased to ask for encryption, or 0 if it never has since its creation."""
     shard: int = 0
     """The shard that this value stands for; 0 in the registry and in the store."""
 

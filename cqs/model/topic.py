@@ -133,6 +133,8 @@ class Topic(msgspec.Struct, frozen=True, kw_only=True):
     tags: dict[str, str] = {}
     subscriptions: tuple[Subscription, ...] = ()
     """The subscriptions, sorted by id."""
+    encryption_switched_ms: int = 0
+    """When it last got or lost its KMS key, or 0 if it never has since its creation."""
 
     @property
     def key(self) -> TopicName:
@@ -170,6 +172,7 @@ class Topic(msgspec.Struct, frozen=True, kw_only=True):
             created_ms=self.created_ms,
             modified_ms=self.created_ms,
             settings=Settings(is_fifo=True, kms_key_id=self.kms_key_id),
+            encryption_switched_ms=self.encryption_switched_ms,
         )
 
     def find_subscription(self, subscription_id: str) -> Subscription | None:

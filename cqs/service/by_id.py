@@ -122,6 +122,7 @@ def _build_copy(engine: Engine, target: Queue, original: Peeked, edits: Edits, *
         trace_header=message.trace_header,
         group=group,
         dedup_id=own_id if edits.dedup_id is None else edits.dedup_id,
+        is_encrypted=message.is_encrypted,
     )
 
 

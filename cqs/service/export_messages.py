@@ -18,6 +18,9 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
+from cqs.cache.interface import Entry
 from cqs.cluster.membership import SKEW_MS_MAX
 from cqs.coherence.entries import to_entry
 from cqs.errors import CacheUnavailable, StoreUnavailable
@@ -104,9 +107,11 @@ class Listing:
 
     async def _find_end(self, shard: Queue) -> int:
         """Returns an address above every message that is there now, even if a clock has been set back."""
-        end = ids.first_at(self.engine.clock.now_ms() + SKEW_MS_MAX)
-        async for _ in self._scan_all(shard, end, ids.END):
-            return ids.END
+        now_ms = self.engine.clock.now_ms()
+        end, far = ids.first_at(now_ms), ids.first_at(now_ms + SKEW_MS_MAX)
+        async for page in self._scan_all(shard, end, ids.END):
+            if (end := max([end, *(one.address + 1 for one in page)])) > far:
+                return ids.END
         return end
 
     async def _scan(self, shard: Queue, cursor: Cursor, oldest_ms: int) -> Cursor:
@@ -162,8 +167,17 @@ class Listing:
         entries = [to_entry(shard, Stored.from_message(*pair), now_ms) for pair in zip(messages, leases, strict=True)]
         with suppress(CacheUnavailable):
             cached = await engine.cache.lookup(shard_of(shard), addresses)
-            entries = [known or stored for known, stored in zip(cached, entries, strict=True)]
+            entries = [_merge(shard, known, stored) for known, stored in zip(cached, entries, strict=True)]
         return [
             Peeked(message, one.state, one.visible_ms, one.receive_count, one.first_receive_ms, shard.shard)
             for message, one in zip(messages, entries, strict=True)
         ]
+
+
+def _merge(shard: Queue, cached: Entry | None, stored: Entry) -> Entry:
+    """Returns the cache's entry, if there is one. The time when a pool's ready message vested, which is its place in
+    its group, may be known only to the store."""
+    if cached is None:
+        return stored
+    is_unknown = shard.pool is not None and not cached.visible_ms and stored.state is cached.state
+    return replace(cached, visible_ms=stored.visible_ms) if is_unknown else cached

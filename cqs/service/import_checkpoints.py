@@ -24,7 +24,6 @@ from cqs.model.queue import Queue
 from cqs.service import import_messages
 from cqs.service.engine import Engine
 from cqs.service.import_messages import Imported
-from cqs.service.length import limit
 
 
 class _Record(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -43,8 +42,7 @@ async def advance(
     engine: Engine, queue: Queue, import_id: str, old: str, new: str, imports: Sequence[Imported], sender_id: str
 ) -> str:
     """If the import's checkpoint is `old`, stores the checked messages and makes it `new`. Returns the checkpoint as it
-    is then, or "" if there is none. Safe to repeat. Raises QueueFull unless all messages fit, StoreUnavailable, or
-    OutcomeUnknown if messages may have been stored."""
+    is then, or "" if there is none. Safe to repeat. Raises as `import_messages.store`."""
     name = f"import {queue.storage_id} {import_id}"
     text = await engine.store.read_checkpoint(name)
     record = msgspec.json.decode(text or "{}", type=_Record)
@@ -61,8 +59,6 @@ async def advance(
         for shard, addresses in record.pending.items():
             await _undo(engine, queue.with_shard(shard), [ids.parse(one) or 0 for one in addresses])
     if imports:
-        if (room := await limit.admit(engine, queue, len(imports))) < len(imports):
-            raise limit.refuse(engine, queue, len(imports) - room, room)
         parts = import_messages.place(engine, queue, imports, sender_id)
         await save(_Record(old, {part.shard.shard: ids.texts_of(part.addresses) for part in parts}))
         await import_messages.append(engine, parts)

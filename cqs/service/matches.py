@@ -20,7 +20,7 @@ from cqs.model.cutoff import Cutoff
 from cqs.model.message import Message
 from cqs.model.message_filter import Filter
 from cqs.model.queue import Queue
-from cqs.service import peek
+from cqs.service import arrivals, peek
 from cqs.service.engine import Engine
 from cqs.service.peek import COUNT_MAX, SCAN_DEFAULT, Peeked, load
 from cqs.service.shards import pages as shard_pages
@@ -82,7 +82,7 @@ async def scan(
 ) -> AsyncGenerator[Page]:
     """Yields the matches before the cutoff page by page, the oldest first. It reads only the messages that `within`
     admits."""
-    is_fifo, end = queue.settings.is_fifo, min(within.end, cutoff.end)
+    is_fifo, end = queue.settings.is_fifo, min(await arrivals.find_end(engine, queue, within), cutoff.end)
     stuck: set[str | None] = set()
     async for listed in (_list_by_sequence if is_fifo else _list_by_address)(engine, queue, within, within.start, end):
         found, damaged = list[Peeked](), list[int]()

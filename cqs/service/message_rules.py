@@ -37,6 +37,8 @@ class MessageInput(msgspec.Struct, frozen=True, gc=False):
     md5: bytes = b""
     """The body's digest, if it is known already."""
     invocation: Invocation | None = None
+    is_encrypted: bool = False
+    """Whether it is the copy of an encrypted message, and so must be encrypted in any queue."""
 
 
 def size_of(given: MessageInput) -> int:

@@ -22,6 +22,7 @@ from cqs.model.message_filter import EVERYTHING, Filter, list_ids
 from cqs.model.pool import Selection
 from cqs.model.queue import Queue
 from cqs.model.sharding.shard import shard_of
+from cqs.service import arrivals
 from cqs.service.counts import filter_nonempty
 from cqs.service.engine import Engine
 from cqs.service.pools import zones
@@ -143,8 +144,9 @@ async def list_entries(
         return await (shard_pages.browse if is_browsing else shard_pages.peek)(engine, queue, state, after, limit)
     after = min(max(after or 0, within.start - 1), ids.END - 2)
     page, shards = await shard_pages.peek(engine, queue, state, after or None, limit)
-    entries = [one for one in page.entries if one.address < within.end]
-    is_last = page.after is None or page.after >= within.end
+    end = await arrivals.find_end(engine, queue, within)
+    entries = [one for one in page.entries if one.address < end]
+    is_last = page.after is None or page.after >= end
     return shard_pages.Listing(Page(entries, None if is_last else page.after), shards[: len(entries)])
 
 

@@ -88,6 +88,8 @@ async def derive(engine: Engine, before: Queue | None, after: Queue, *, is_merge
     None for a new queue. In a merge of data centres' changes, a new archive may be unknown here as yet. Raises
     InvalidParameterValue, UnsupportedOperation, StoreUnavailable."""
     after = _derive_delivery(engine, before, _derive_pause(engine, before, after))
+    if before is not None and before.settings.asks_for_encryption != after.settings.asks_for_encryption:
+        after = msgspec.structs.replace(after, encryption_switched_ms=engine.clock.now_ms())
     after = flow_update.derive(engine, before, after)
     archive_rules.check_delivery(after)
     if after.is_single_delivery and not (before and before.is_single_delivery):

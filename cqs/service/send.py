@@ -325,7 +325,7 @@ def _as_duplicate(sent: Sent, first: Message) -> Sent:
 def _build_messages(
     settings: Settings, inputs: Sequence[MessageInput], addresses: Sequence[int], sender_id: str, now_ms: int
 ) -> list[Message]:
-    messages = []
+    messages, is_encrypted = [], settings.asks_for_encryption
     for index, given in enumerate(inputs):
         delay_ms = given.delay_ms if given.delay_ms is not None and not settings.is_fifo else settings.delay_ms
         message = Message(
@@ -340,6 +340,7 @@ def _build_messages(
             group=given.group,
             dedup_id=message_rules.dedup_id_of(given, settings) if settings.is_fifo else None,
             invocation=given.invocation,
+            is_encrypted=is_encrypted or given.is_encrypted,
         )
         messages.append(message)
     return messages

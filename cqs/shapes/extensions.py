@@ -66,7 +66,8 @@ class RedriveMessagesResult(Output, frozen=True, kw_only=True, gc=False):
 class PeekedMessage(Output, frozen=True, kw_only=True, gc=False):
     """Describes a message as stored. `address` identifies it in GetMessage and ResendMessage, even after a move, when
     `message_id` is still that of its first queue; `visible_at` is when a delayed or in-flight message becomes visible,
-    0 = it is visible."""
+    0 = it is visible. `arrived_at` is set if it arrived before the time in its address, as an imported message has.
+    Only an export tells whether it is `encrypted`."""
 
     message_id: str
     address: str
@@ -78,6 +79,8 @@ class PeekedMessage(Output, frozen=True, kw_only=True, gc=False):
     attributes: dict[str, str] = {}
     message_attributes: dict[str, MessageAttributeValue] = {}
     md5_of_message_attributes: str = msgspec.field(default="", name="MD5OfMessageAttributes")
+    arrived_at: int = 0
+    encrypted: bool | None = None
 
 
 class PeekMessagesResult(Output, frozen=True, kw_only=True, gc=False):
@@ -163,6 +166,8 @@ class ImportEntry(Shape, frozen=True, kw_only=True, gc=False, omit_defaults=True
     first_receive_timestamp: _Time = 0
     dead_letter_queue_source_arn: str | None = None
     expired: bool = False
+    arrived_at: _Time = 0
+    encrypted: bool = False
 
 
 class ImportMessagesRequest(Shape, frozen=True, kw_only=True, gc=False):

@@ -12,6 +12,8 @@ from cqs.shapes.shape import Output, Shape
 EXPIRED = "expired"
 """The state of an exported message that is past its retention, and that the server still holds."""
 _Text = Annotated[str, msgspec.Meta(pattern=r"\A[ -~]{0,128}\Z")]
+CHECKPOINT_LENGTH_MAX = 4_000
+_Checkpoint = Annotated[str, msgspec.Meta(pattern=r"\A[ -~]*\Z", max_length=CHECKPOINT_LENGTH_MAX)]
 
 
 class ExportMessagesRequest(Shape, frozen=True, kw_only=True, gc=False):
@@ -41,14 +43,15 @@ class ContinueImportRequest(Shape, frozen=True, kw_only=True, gc=False):
     queue_url: str | None = None
     subscription_arn: str | None = None
     import_id: _Text
-    old_checkpoint: _Text = ""
-    new_checkpoint: _Text = ""
+    old_checkpoint: _Checkpoint = ""
+    new_checkpoint: _Checkpoint = ""
     entries: list[ImportEntry] = []
 
 
 class ContinueImportResult(Output, frozen=True, kw_only=True, gc=False):
     """Tells how far the import has got. `checkpoint` is the import's after the call. With `failed`, whose id is an
-    entry's index, nothing is stored."""
+    entry's index, nothing is stored. `can_encrypt` is whether the server encrypts the entries that ask for it."""
 
     checkpoint: str = ""
     failed: BatchResultErrorEntry | None = None
+    can_encrypt: bool | None = None

@@ -46,6 +46,7 @@ class _Meta(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
     earlier_first_ms: int = 0
     call: tuple[bytes, int, bytes] | None = None
     """The key, attempt and origin of the invocation."""
+    arrived_ms: int = 0
 
 
 _NO_META = msgspec.msgpack.encode(_Meta())
@@ -71,6 +72,7 @@ def encode(storage_id: int, message: Message, call: Invocation | None = None) ->
             message.earlier_receives,
             message.earlier_first_ms,
             None if call is None else (call.key, call.attempt, call.origin.to_bytes(16) if call.origin else b""),
+            message.arrived_ms,
         )
     )
     if meta == _NO_META:
@@ -104,6 +106,7 @@ def decode(row: Row) -> Message | None:
             source_arn=rare.source_arn,
             earlier_receives=rare.earlier_receives,
             earlier_first_ms=rare.earlier_first_ms,
+            arrived_ms=rare.arrived_ms,
             invocation=Invocation(*rare.call[:2], int.from_bytes(rare.call[2])) if rare.call else None,
         )
     except msgspec.DecodeError, ValueError, TypeError, AttributeError, struct.error:

@@ -12,8 +12,7 @@ import boto3
 import pytest
 
 from benchmarks.peers import PEERS
-from cqs.cli.transfer.copying import peek_pages
-from cqs.cli.transfer.migration import THREADS
+from cqs.cli.transfer.listing import Lister
 from cqs.client import Client
 from cqs.testing import Server
 from tests.support import launcher
@@ -87,7 +86,9 @@ def test_the_dry_run_names_what_the_real_run_leaves_out(source, request):
         for flags, status in ((["--dry-run"], 0), ([], 1)):
             done = launcher.run([*command, *flags], env=env, capture_output=True, text=True)
             assert done.returncode == status and all(one in done.stderr for one in expected), done.stderr
-        assert [one.body for page in peek_pages(target, target.queue_url("plain"), "ready") for one in page] == ["a"]
+        assert [one.body for one in Lister(target, pytest.fail).list_stored(QueueUrl=target.queue_url("plain"))] == [
+            "a"
+        ]
 
 
 def test_a_killed_migration_is_repeated_and_loses_nothing(source, request, tmp_path):
@@ -110,7 +111,7 @@ def test_a_killed_migration_is_repeated_and_loses_nothing(source, request, tmp_p
 
         def peek(name):
             url = target.find_queue(name)
-            return [one for page in peek_pages(target, url, "ready") for one in page] if url else []
+            return list(Lister(target, pytest.fail).list_stored(QueueUrl=url)) if url else []
 
         command = [*cqs, "migrate", "--from", source, "--endpoint", server.url, "--yes"]
         following = [*command, "--profile", "old", "--follow", "--visibility-timeout", "5"]
@@ -123,12 +124,12 @@ def test_a_killed_migration_is_repeated_and_loses_nothing(source, request, tmp_p
         launcher.run(command, env=env, check=True)
 
         jobs = [int(one.body) for one in peek("jobs")]
-        assert set(jobs) == set(range(COUNT + 1)) and len(jobs) <= COUNT + 1 + 10 * THREADS
+        assert sorted(jobs) == list(range(COUNT + 1))
         steps = sorted(peek("steps.fifo"), key=lambda one: int(one.attributes["SequenceNumber"]))
-        assert len(steps) <= COUNT + 10
+        assert len(steps) == COUNT
         for group in range(groups):
             bodies = [int(one.body) for one in steps if one.attributes["MessageGroupId"] == str(group)]
-            assert list(dict.fromkeys(bodies)) == list(range(group, COUNT, groups))
+            assert bodies == list(range(group, COUNT, groups))
         letter = peek("dead")[0]
         assert (letter.body, letter.message_attributes["blob"].binary_value) == ("é" * 100_000, bytes(range(256)))
         assert letter.message_attributes["price"].data_type == "Number.euro"

@@ -110,8 +110,8 @@ async def test_a_batch_is_stored_once_and_not_at_all_with_a_bad_entry():
     bad = await told(world, "ContinueImport", **STEP | {"Entries": [{"MessageBody": "a"}, {"MessageBody": ""}]})
     answers = [await told(world, "ContinueImport", **STEP) for _ in range(2)]
 
-    assert (list(bad), bad["Failed"]["Id"]) == (["Failed"], "1")
-    assert (answers, await peeked(world)) == ([{"Checkpoint": "1"}] * 2, ["a", "b"])
+    assert ("Checkpoint" in bad, bad["Failed"]["Id"]) == (False, "1")
+    assert ([one["Checkpoint"] for one in answers], await peeked(world)) == (["1"] * 2, ["a", "b"])
 
 
 @pytest.mark.parametrize("is_stored", [False, True])

@@ -13,9 +13,11 @@ from cqs.model import ids
 from cqs.model.pool import Selection
 from cqs.model.queue import Queue
 from cqs.service.export_messages import COUNT_MAX, Cursor, Listing
+from cqs.service.peek import Peeked
 from cqs.service.pools import zones
 from cqs.service.pools.rules import require_pool
 from cqs.service.topics.recovery import is_copy
+from cqs.shapes.extensions import PeekedMessage
 from cqs.shapes.transfer import EXPIRED, ExportMessagesRequest, ExportMessagesResult
 
 _NEEDS_ALL = "The store must answer in every data centre, unless you say LocalOnly (`cqs export --allow-incomplete`)."
@@ -35,14 +37,16 @@ async def export_messages(context: Context, request: ExportMessagesRequest) -> E
         raise
     found = [one for one in page.messages if not request.subscription_arn or is_copy(one.message)]
     return ExportMessagesResult(
-        messages=[
-            replace(show_message(one), state=EXPIRED) if one.message.address in page.expired else show_message(one)
-            for one in found
-        ],
+        messages=[_show(one, is_expired=one.message.address in page.expired) for one in found],
         damaged=ids.texts_of(page.damaged),
         partial=has_others and request.local_only,
         next_token=".".join(f"{one:x}" for one in (*page.cursor[:-1], *page.cursor.found)) if page.cursor else "",
     )
+
+
+def _show(peeked: Peeked, *, is_expired: bool) -> PeekedMessage:
+    shown = show_message(peeked)
+    return replace(shown, state=EXPIRED if is_expired else shown.state, encrypted=peeked.message.is_encrypted)
 
 
 async def _list_shards(context: Context, request: ExportMessagesRequest) -> Sequence[Queue | None]:

@@ -274,4 +274,5 @@ def show_message(peeked: Peeked) -> PeekedMessage:
         attributes=system_attributes(message, peeked.receive_count, peeked.first_receive_ms),
         message_attributes=to_wire(message.attributes),
         md5_of_message_attributes=digests.of_attributes(message.attributes),
+        arrived_at=message.arrived_ms,
     )

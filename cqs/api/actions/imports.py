@@ -8,12 +8,11 @@ from cqs.api.actions.message_attributes import parse_attributes
 from cqs.api.actions.sns.kept import find_recovery
 from cqs.api.context import Context
 from cqs.auth.restrictions import authorize_identity
-from cqs.errors import BatchRequestTooLong, InvalidParameterValue, QueueFull, SqsError
+from cqs.errors import BatchRequestTooLong, InvalidParameterValue, SqsError
 from cqs.model import limits
 from cqs.model.queue import Queue, name_of_arn
 from cqs.service import import_checkpoints
 from cqs.service import import_messages as importing
-from cqs.service.length import limit
 from cqs.service.message_rules import MessageInput, size_of
 from cqs.service.topics.recovery import to_kept
 from cqs.shapes.batches import BatchResultErrorEntry
@@ -24,13 +23,10 @@ _Parse = Callable[[ImportEntry], importing.Imported]
 
 
 async def import_messages(context: Context, request: ImportMessagesRequest) -> ImportMessagesResult:
-    """Stores the entries up to the first that violates a rule or does not fit, so that none overtakes it. Also requires
-    permission to send. Raises what `cqs.service.import_messages.store` raises."""
+    """Stores the entries up to the first that violates a rule, so that none overtakes it. Also requires permission to
+    send. Raises what `cqs.service.import_messages.store` raises."""
     queue = await _find_queue(context, request.queue_url)
     imports, failed = _parse_entries(request.entries, partial(_parse_entry, context, queue))
-    if imports and (room := await limit.admit(context.engine, queue, len(imports))) < len(imports):
-        error = limit.refuse(context.engine, queue, len(imports) - room)
-        imports, failed = imports[:room], parameters.failed_entry(str(room), error)
     stored = await importing.store(context.engine, queue, imports, context.caller.sender_id) if imports else []
     return ImportMessagesResult(message_ids=stored, failed=failed)
 
@@ -49,13 +45,11 @@ async def continue_import(context: Context, request: ContinueImportRequest) -> C
     if request.entries and new == old:
         raise InvalidParameterValue.of(new, "NewCheckpoint", "Must differ from OldCheckpoint if there are entries.")
     imports, failed = _parse_entries(request.entries, parse) if request.entries else ([], None)
-    try:
-        checkpoint = await import_checkpoints.advance(
-            context.engine, queue, request.import_id, old, old if failed else new, imports, context.caller.sender_id
-        )
-    except QueueFull as error:
-        checkpoint, failed = old, parameters.failed_entry(str(error.room), error)
-    return ContinueImportResult(checkpoint=checkpoint, failed=failed)
+    checkpoint = await import_checkpoints.advance(
+        context.engine, queue, request.import_id, old, old if failed else new, imports, context.caller.sender_id
+    )
+    can_encrypt = context.engine.tuning.is_all_encrypted or not context.engine.tuning.is_encryption_feigned
+    return ContinueImportResult(checkpoint=checkpoint, failed=failed, can_encrypt=can_encrypt)
 
 
 async def _find_queue(context: Context, url: str) -> Queue:
@@ -84,7 +78,7 @@ def _parse_entries(
 
 
 def _parse_copy(entry: ImportEntry) -> importing.Imported:
-    return importing.Imported(given=to_kept(_parse_input(entry)))
+    return importing.Imported(given=to_kept(_parse_input(entry)), arrived_ms=entry.arrived_at)
 
 
 def _parse_input(entry: ImportEntry) -> MessageInput:
@@ -94,23 +88,26 @@ def _parse_input(entry: ImportEntry) -> MessageInput:
         trace_header=entry.trace_header,
         group=entry.message_group_id,
         dedup_id=entry.message_deduplication_id,
+        is_encrypted=entry.encrypted,
     )
 
 
 def _parse_entry(context: Context, queue: Queue, entry: ImportEntry) -> importing.Imported:
     given = _parse_input(entry)
     importing.check(given, queue.settings)
-    importing.check_time(queue, entry.visible_at, context.engine.clock.now_ms())
     if entry.dead_letter_queue_source_arn is not None:
         _check_source(context, queue, entry.dead_letter_queue_source_arn)
-    return importing.Imported(
+    imported = importing.Imported(
         given=given,
+        arrived_ms=entry.arrived_at,
         visible_ms=entry.visible_at,
         receive_count=entry.receive_count,
         first_receive_ms=entry.first_receive_timestamp,
         source_arn=entry.dead_letter_queue_source_arn,
         is_expired=entry.expired,
     )
+    importing.check_time(queue, imported, context.engine.clock.now_ms())
+    return imported
 
 
 def _check_source(context: Context, queue: Queue, arn: str) -> None:

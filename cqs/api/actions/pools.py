@@ -60,7 +60,7 @@ async def change_leases(context: Context, request: shapes.ChangeLeasesRequest) -
 
 
 async def cancel_messages(context: Context, request: shapes.CancelMessagesRequest) -> shapes.CancelMessagesResult:
-    """Cancels messages of a pool by id or by key, and returns the outcome of each. Also needs the permission to
+    """Cancels messages by id, or in a pool by key, and returns the outcome of each. Also needs the permission to
     delete."""
     queue = await context.queue(request.queue_url)
     context.authorize("DeleteMessage", queue)

@@ -41,6 +41,7 @@ class _Content(msgspec.Struct, array_like=True, gc=False):
     attributes: tuple[tuple[str, str, bytes], ...] = ()
     earlier_receives: int = 0
     earlier_first_ms: int = 0
+    arrived_ms: int = 0
 
 
 _encoder = msgspec.msgpack.Encoder()
@@ -72,6 +73,7 @@ def encode_message(message: Message) -> bytes:
             tuple((one.name, one.data_type, one.value) for one in message.attributes) if message.attributes else (),
             message.earlier_receives,
             message.earlier_first_ms,
+            message.arrived_ms,
         )
     )
 
@@ -97,6 +99,7 @@ def decode_message(address: int, word: bytes) -> Message:
         source_arn=content.source_arn,
         earlier_receives=content.earlier_receives,
         earlier_first_ms=content.earlier_first_ms,
+        arrived_ms=content.arrived_ms,
     )
 
 

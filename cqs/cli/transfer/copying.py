@@ -1,36 +1,20 @@
-"""Helps to copy messages between queues, on one server or two. It reads them with PeekMessages, and converts them into
-entries of ImportMessages. A copy gets a new message id, so a background job carries its first id in an attribute."""
-
-from collections.abc import Iterator
+"""Converts the messages that a server lists or delivers into entries of an import. A copy gets a new message id, so a
+background job carries its first id in an attribute."""
 
 import msgspec
 
-from cqs.client import Client
-from cqs.model import digests, ids, limits
+from cqs.model import digests, ids
 from cqs.model.jobs.job_id import JOB_ID, needs_job_id
 from cqs.model.message import Attribute
-from cqs.shapes.extensions import ImportEntry, PeekedMessage, PeekMessagesResult
+from cqs.shapes.extensions import ImportEntry, PeekedMessage
 from cqs.shapes.messages import MessageAttributeValue
 from cqs.shapes.transfer import EXPIRED
 
-PAGE = 100
-BATCH_BYTES = limits.BATCH_SIZE_MAX // 2
 
-
-def peek_pages(client: Client, url: str, state: str, tenant: str | None = None) -> Iterator[list[PeekedMessage]]:
-    """Yields the messages in that state, of the queue or of one tenant of a pool; a page may be empty."""
-    token = None
-    while token != "":
-        answer = client.call("PeekMessages", QueueUrl=url, State=state, Tenant=tenant, MaxResults=PAGE, NextToken=token)
-        page = msgspec.convert(answer, PeekMessagesResult)
-        yield page.messages
-        token = page.next_token
-
-
-def to_import_entry(message: PeekedMessage, *, is_pool: bool = False) -> ImportEntry:
+def to_import_entry(message: PeekedMessage, *, is_pool: bool = False, is_encrypted: bool = False) -> ImportEntry:
     """Returns what ImportMessages needs to store the message again. One in flight becomes ready: its receiver's handle
-    is of no use in another queue. A job keeps its id if it comes from a pool or is a dead letter. Raises ValueError if
-    a number in its attributes is invalid."""
+    is of no use in another queue. A job keeps its id if it comes from a pool or is a dead letter. `is_encrypted` counts
+    if the message does not tell. Raises ValueError if a number in its attributes is invalid."""
     system, attributes = message.attributes, message.message_attributes
     if _gets_job_id(message, is_pool):
         attributes = attributes | {JOB_ID: MessageAttributeValue(data_type="String", string_value=message.message_id)}
@@ -45,8 +29,16 @@ def to_import_entry(message: PeekedMessage, *, is_pool: bool = False) -> ImportE
         "FirstReceiveTimestamp": system.get("ApproximateFirstReceiveTimestamp", 0),
         "DeadLetterQueueSourceArn": system.get("DeadLetterQueueSourceArn"),
         "Expired": message.state == EXPIRED,
+        "ArrivedAt": read_arrival_ms(message),
+        "Encrypted": is_encrypted if message.encrypted is None else message.encrypted,
     }
     return msgspec.convert(entry, ImportEntry, strict=False)
+
+
+def read_arrival_ms(message: PeekedMessage) -> int:
+    """Returns when the message arrived in its queue. Of a server without addresses, only its sent time is known."""
+    address = ids.parse(message.address)
+    return message.arrived_at or (ids.ms_of(address) if address else int(message.attributes.get("SentTimestamp", 0)))
 
 
 def to_exported(message: PeekedMessage, *, is_pool: bool) -> PeekedMessage:

@@ -72,6 +72,10 @@ class QueueLine(_Line, frozen=True, tag="Queue"):
         return self.tags.get("cqs:pool") == "true"
 
     @property
+    def is_encrypted(self) -> bool:
+        return self.attributes.get("SqsManagedSseEnabled") == "true" or bool(self.attributes.get("KmsMasterKeyId"))
+
+    @property
     def untagged_left_ms(self) -> int:
         """How much longer its untagged pause lasts, or 0."""
         return max(0, find_end_ms([self.pause]) - SystemClock().now_ms()) if self.pause else 0

@@ -139,7 +139,7 @@ class Exporter:
         dead = {json.loads(policy).get("deadLetterTargetArn") for policy in attributes}
         archives = {ARCHIVE.find(queue.tags) for queue in plan.queues.values()}
         for url, queue in sorted(plan.queues.items(), key=lambda item: (item[1].name in archives, item[1].arn in dead)):
-            for message in self._build_lister(f"queue {queue.name}").list_queue(url):
+            for message in self._build_lister(f"queue {queue.name}").list_queue(url, is_pool=queue.is_pool):
                 yield MessageLine(queue.name, to_exported(message, is_pool=queue.is_pool))
         for arn, (topic, endpoint) in plan.undelivered.items():
             for message in self._build_lister(f"topic {topic}, {redact_url(endpoint)}").list_stored(

@@ -7,12 +7,11 @@ removed at the end, so that importing a file again adds its messages again. The 
 last, and says FINISHED until then.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from hashlib import sha256
-from typing import Any
 
+from cqs.cli.transfer.destination import Destination
 from cqs.cli.transfer.export_format import identify
-from cqs.client import CallFailed, Client
 from cqs.errors import CqsError
 from cqs.shapes.extensions import PeekedMessage
 
@@ -30,22 +29,14 @@ class OtherInput(CqsError):
 
 
 class Progress:
-    """Keeps the checkpoint of an import into one queue or subscription, whose QueueUrl or SubscriptionArn is in
-    `members`. Methods raise CallFailed. The constructor raises CqsError if the server can't import messages."""
+    """Follows an import into one destination. The constructor raises CqsError."""
 
-    def __init__(self, client: Client, members: Mapping[str, Any], source: str, *, is_restart: bool) -> None:
-        self.members = members
-        self._client, self._id = client, sha256(source.encode()).hexdigest()
-        self._count, self._digest, self._saved = 0, sha256(), ""
-        try:
-            self._saved = self._call("").get("Checkpoint", "")
-        except CallFailed as error:
-            if error.is_unknown_action:
-                raise CqsError("messages need a CQS without --strict") from error
-            raise
-        if is_restart and self._saved:
-            self.save("")
-        self.earlier = self._saved
+    def __init__(self, destination: Destination, *, is_restart: bool) -> None:
+        self.destination = destination
+        self._count, self._digest = 0, sha256()
+        if is_restart:
+            destination.save("")
+        self.earlier = destination.checkpoint
         """The checkpoint that an earlier run has left, until the input has reached it."""
 
     @property
@@ -64,21 +55,6 @@ class Progress:
             self.earlier = ""
         return was_stored
 
-    def save(self, checkpoint: str, entries: Sequence[object] = ()) -> dict[str, str] | None:
-        """Stores the entries together with the checkpoint. If one is refused, returns why, and nothing is stored. Also
-        raises CqsError."""
-        answer = self._call(checkpoint, entries)
-        if "Failed" in answer:
-            return dict(answer["Failed"])
-        if answer.get("Checkpoint", "") != checkpoint:
-            raise CqsError("the queue was purged, or another import from the same queue is running")
-        self._saved = checkpoint
-        return None
-
-    def _call(self, checkpoint: str, entries: Sequence[object] = ()) -> dict[str, Any]:
-        step = {"ImportId": self._id, "OldCheckpoint": self._saved, "NewCheckpoint": checkpoint, "Entries": entries}
-        return self._client.call("ContinueImport", **{**self.members, **step})
-
 
 def finish(progresses: Sequence[Progress]) -> None:
     """Removes the checkpoints of an import whose input has ended. Raises OtherInput, CallFailed, or CqsError if a queue
@@ -88,6 +64,6 @@ def finish(progresses: Sequence[Progress]) -> None:
     mark = f"{FINISHED} {sha256(' '.join(one.checkpoint for one in progresses).encode()).hexdigest()}"
     if any(one.earlier not in ("", mark) for one in progresses):
         raise OtherInput
-    progresses[0].save(mark)
+    progresses[0].destination.save(mark)
     for one in reversed(progresses):
-        one.save("")
+        one.destination.save("")

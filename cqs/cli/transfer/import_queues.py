@@ -13,7 +13,10 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from typing import Protocol
 
+from msgspec.structs import replace
+
 from cqs.cli.transfer import Notify
+from cqs.cli.transfer.copying import to_import_entry
 from cqs.cli.transfer.export_format import BadLine, QueueLine
 from cqs.cli.transfer.pool_calls import read_own_limits, write_own_limits
 from cqs.client import CallFailed, Client
@@ -24,6 +27,7 @@ from cqs.model.limits import RETENTION_S_MAX, TAGS_MAX
 from cqs.model.options.pause_end import describe_pause
 from cqs.model.options.table import ARCHIVE, PAUSED
 from cqs.model.options.tag_names import UNFINISHED
+from cqs.shapes.extensions import ImportEntry, PeekedMessage
 
 _LINKS = ("RedrivePolicy", "Policy", "RedriveAllowPolicy")
 _ARN = re.compile(r"arn:[a-z-]+:(?P<service>sqs|sns):(?P<region>[\w*?-]*):(?P<account>[0-9]{12}):(?P<name>[\w.*?-]+)")
@@ -90,6 +94,16 @@ def mark_unfinished(tags: Mapping[str, str], *, has_more_steps: bool) -> dict[st
 def find_dead_letter_arn(redrive_policy: str) -> str:
     """Returns the ARN that a redrive policy names, or an empty string."""
     return found[0] if (found := _ARN.search(redrive_policy)) else ""
+
+
+def build_entry(message: PeekedMessage, target: Target, targets: Mapping[str, Target]) -> ImportEntry:
+    """Returns the entry that stores a message in this queue. Older exports and other servers do not tell which messages
+    are encrypted. A message then counts as encrypted if its queue is, or the queue that it came from."""
+    source_arn = message.attributes.get("DeadLetterQueueSourceArn", "")
+    source = targets.get(source_arn.rpartition(":")[2], target)
+    is_encrypted = target.line.is_encrypted or source.line.is_encrypted
+    entry = to_import_entry(message, is_pool=target.line.is_pool, is_encrypted=is_encrypted)
+    return replace(entry, dead_letter_queue_source_arn=translate_arns(source_arn, target, targets) or None)
 
 
 def translate_arns(text: str, owner: Target, targets: Mapping[str, Target]) -> str:

@@ -4,17 +4,17 @@ Each batch is stored with a checkpoint, from which an interrupted import continu
 subscription had not delivered when it was exported.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
+from functools import cache
 from typing import NamedTuple
 
-import msgspec
-
 from cqs.cli.transfer import Notify
-from cqs.cli.transfer.copying import BATCH_BYTES, to_import_entry
+from cqs.cli.transfer.copying import to_import_entry
+from cqs.cli.transfer.destination import Batch, Destination
 from cqs.cli.transfer.export_format import BadLine, CopyLine, End, Line, MessageLine, QueueLine, TopicLine
 from cqs.cli.transfer.import_progress import FINISHED, Progress, finish
-from cqs.cli.transfer.import_queues import Target, blaming, create_queues, translate_arns
+from cqs.cli.transfer.import_queues import Target, blaming, build_entry, create_queues
 from cqs.cli.transfer.import_topics import (
     TopicTarget,
     create_topics,
@@ -25,9 +25,7 @@ from cqs.cli.transfer.import_topics import (
 )
 from cqs.client import CallFailed, Client
 from cqs.errors import CqsError, UnreadableText
-from cqs.model import limits
 from cqs.model.topic import redact_url
-from cqs.shapes.extensions import ImportEntry
 from cqs.util.plural import counted
 
 
@@ -45,10 +43,9 @@ def create_definitions(
 
 
 class _Waiting(NamedTuple):
-    """Holds a message that is not sent yet, with its line's number and the checkpoint after it."""
+    """Describes a message that is not sent yet by its line's number and the checkpoint after it."""
 
     number: int
-    entry: ImportEntry
     checkpoint: str
 
 
@@ -71,9 +68,12 @@ class Importer:
     _imported: int = 0
     _copies: int = 0
     _in_doubt: int = 0
-    _batch: list[_Waiting] = field(default_factory=list)
+    _batch: Batch[_Waiting] = field(default_factory=Batch)
     _batch_of: Progress | None = None
-    _batch_bytes: int = 0
+
+    def __post_init__(self) -> None:
+        self._warn = cache(self.warn)
+        """Gives each warning once."""
 
     def run(self, lines: Iterable[tuple[int, Line]]) -> End:
         """Takes lines that `check_lines` has passed, and returns what it has imported. Raises BadLine or
@@ -125,18 +125,15 @@ class Importer:
         if was_stored or first.earlier.startswith(FINISHED):
             self._earlier += 1
             return
-        is_pool = isinstance(line, MessageLine) and self._targets[line.queue].line.is_pool
-        entry = to_import_entry(line.message, is_pool=is_pool)
-        if isinstance(line, MessageLine) and (source := entry.dead_letter_queue_source_arn):
-            source = translate_arns(source, self._targets[line.queue], self._targets)
-            entry = msgspec.structs.replace(entry, dead_letter_queue_source_arn=source)
-        size = len(msgspec.json.encode(entry))
-        is_full = len(self._batch) == limits.IMPORT_ENTRIES_MAX or self._batch_bytes + size > BATCH_BYTES
-        if is_full or progress is not self._batch_of:
+        if isinstance(line, MessageLine):
+            entry = build_entry(line.message, self._targets[line.queue], self._targets)
+        else:
+            entry = to_import_entry(line.message)
+        waiting = _Waiting(number, progress.checkpoint)
+        if progress is not self._batch_of or not self._batch.add(entry, waiting):
             self._flush()
-        self._batch_of = progress
-        self._batch.append(_Waiting(number, entry, progress.checkpoint))
-        self._batch_bytes += size
+            self._batch_of = progress
+            self._batch.add(entry, waiting)
 
     def _find_progress(self, line: MessageLine | CopyLine) -> Progress | None:
         """Returns the progress of the line's queue or subscription, or None for a skipped copy whose subscription does
@@ -159,31 +156,26 @@ class Importer:
             raise CqsError(
                 f"topic {line.topic} has no subscription of {redact_url(line.endpoint)} for this copy: subscribe it"
             )
-        self._progresses[key] = Progress(self.client, members, " ".join(key), is_restart=self.is_restart)
+        destination = Destination(self.client, members, " ".join(key), self._warn)
+        self._progresses[key] = Progress(destination, is_restart=self.is_restart)
         return self._progresses[key]
 
     def _flush(self) -> None:
-        batch, progress, self._batch, self._batch_bytes = self._batch, self._batch_of, [], 0
-        if not batch or progress is None:
+        batch, progress, self._batch = self._batch, self._batch_of, Batch()
+        if not batch.items or progress is None:
             return
-        self._in_doubt = len(batch)
-        with blaming(batch[0].number):
+        self._in_doubt = len(batch.items)
+        with blaming(batch.items[0].number):
             try:
-                failed = self._store(progress, batch)
+                stored, refusal = progress.destination.store(
+                    batch.entries, lambda count: batch.items[count - 1].checkpoint
+                )
             except CallFailed as error:
                 if 400 <= error.status < 500:
                     self._in_doubt = 0
                 raise
-        stored = int(failed["Id"]) if failed else len(batch)
         self._imported, self._in_doubt = self._imported + stored, 0
-        self._copies += stored if "SubscriptionArn" in progress.members else 0
-        if failed:
-            raise BadLine(batch[stored].number, failed["Message"])
+        self._copies += stored if "SubscriptionArn" in progress.destination.members else 0
+        if refusal:
+            raise BadLine(batch.items[stored].number, refusal)
         self.show(f"importing: {counted(self._imported, 'message')}")
-
-    def _store(self, progress: Progress, batch: Sequence[_Waiting]) -> dict[str, str] | None:
-        """Stores the messages up to the first that is refused. Returns that refusal, or None."""
-        entries = msgspec.to_builtins([one.entry for one in batch])
-        failed = progress.save(batch[-1].checkpoint, entries)
-        valid = batch[: int(failed["Id"])] if failed else ()
-        return (self._store(progress, valid) if valid else None) or failed

@@ -120,6 +120,7 @@ class Transfer(Mechanism):
             address=self.shared.addresses.next(self.store.partition_count),
             moved_id=message.message_id if keeps_id else None,
             sequence=self.read_pool_sequence(message.attributes) if target.pool else 0,
+            arrived_ms=0,
             invocation=None,
         )
         return Move(message.address, moved)

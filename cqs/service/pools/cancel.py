@@ -1,6 +1,7 @@
-"""Implements CancelMessages, which deletes a pool's messages unless a worker has them in flight.
+"""Implements CancelMessages, which deletes messages unless a worker has them in flight, and archives none.
 
-The caller names a message by its address, by its zone (message group) and deduplication key, or by its job id.
+The caller names a message by its address. In a pool it may also name one by its zone (message group) and deduplication
+key, or by its job id.
 """
 
 from collections.abc import Sequence
@@ -8,7 +9,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from functools import partial
 
-from cqs.cache.interface import KeyClaim, Outcome
+from cqs.cache.interface import KeyClaim, Outcome, State
 from cqs.coherence.paths.shard_router import call_by_shard
 from cqs.errors import SqsError
 from cqs.model import ids
@@ -67,6 +68,8 @@ _BY_OUTCOME = {
 async def cancel(engine: Engine, queue: Queue, wanted: Sequence[Wanted]) -> Sequence[Cancellation | SqsError]:
     """Deletes the wanted messages durably unless they are in flight, and returns the outcome for each. If only some
     shards fail, only their entries are errors. Raises UnsupportedOperation, and as `Pools.cancel`."""
+    if queue.pool is None and len(plain := [one for one in wanted if isinstance(one, int)]) == len(wanted):
+        return await _cancel_outside_pool(engine, queue, plain)
     require_pool(queue)
     results = list(await _cancel_indexed(engine, queue, list(map(_to_indexed, wanted))))
     keys = {
@@ -95,6 +98,22 @@ async def cancel(engine: Engine, queue: Queue, wanted: Sequence[Wanted]) -> Sequ
             for index, outcome in zip(addresses, outcomes, strict=True):
                 results[index] = outcome
     return results
+
+
+async def _cancel_outside_pool(engine: Engine, queue: Queue, addresses: Sequence[int]) -> list[Cancellation]:
+    """Cancels messages of a queue that is no pool. Its cache can't take a message out of line in one step, so one that
+    is received at the same moment may be both delivered and cancelled."""
+    outcomes = dict.fromkeys(addresses, Cancellation.NOT_FOUND)
+    for shard in queue.list_shards():
+        if stored := await engine.coherence.entries.load(shard, list(outcomes)):
+            await engine.coherence.filler.fill(shard)
+            cached = await engine.cache.lookup(shard_of(shard), [one.address for one in stored])
+            entries = [known or one for known, one in zip(cached, stored, strict=True)]
+            outcomes |= {one.address: Cancellation.IN_FLIGHT for one in entries}
+            if waiting := [one.address for one in entries if one.state is not State.IN_FLIGHT]:
+                await engine.coherence.write_path.delete(shard, waiting)
+                outcomes |= dict.fromkeys(waiting, Cancellation.CANCELLED)
+    return [outcomes[address] for address in addresses]
 
 
 def _to_indexed(wanted: Wanted) -> _Indexed:

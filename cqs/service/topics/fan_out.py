@@ -65,6 +65,8 @@ class FanOut:
     mode: Mode
     producer: str
     is_retry: bool = False
+    is_encrypted: bool = False
+    """Whether the messages come from a queue in which they were encrypted."""
     repeats_until_s: float = -math.inf
     _raw_inputs: dict[tuple[object, ...], list[MessageInput]] = field(default_factory=dict, init=False)
     """The checked raw copies. They differ only in their invocations, so they are built and checked once for all
@@ -178,11 +180,19 @@ class FanOut:
         ]
         left = [number for number, copy in enumerate(copies) if copy.queue is None]
         if left:
-            refused = [(envelopes[number].build_input(subscription, None), copies[number].reason) for number in left]
+            inputs = self._keep_encryption(subscription, [envelopes[at].build_input(subscription, None) for at in left])
+            refused = [(given, copies[number].reason) for given, number in zip(inputs, left, strict=True)]
             stored = await kept.keep(self.engine, self.compiled.topic, subscription, refused)
             for number, copy in zip(left, stored, strict=True):
                 copies[number] = copy
         return {subscription.id: copies}
+
+    def _keep_encryption(self, subscription: Subscription, refused: list[MessageInput]) -> list[MessageInput]:
+        """Marks refused copies as encrypted if their topic or the subscribed queue asks for that."""
+        queue = self.engine.registry.of_arn(subscription.endpoint) if subscription.is_queue else None
+        if self.is_encrypted or self.compiled.topic.kms_key_id or (queue and queue.settings.asks_for_encryption):
+            return [replace(one, is_encrypted=True) for one in refused]
+        return refused
 
     async def _enqueue(self, webhook: Subscription, envelopes: Sequence[Envelope]) -> list[Copy]:
         form = Form.RAW if webhook.is_raw else Form.ENVELOPE
@@ -233,6 +243,8 @@ class FanOut:
             return [AccessDenied("The queue does not allow this topic to send to it.")] * len(envelopes)
         inputs = [one.build_input(subscription, _choose_dedup_id(queue, arn, subscription, one)) for one in envelopes]
         inputs = fit_groups(topic, queue, inputs)
+        if arn != subscription.endpoint:
+            inputs = self._keep_encryption(subscription, inputs)
         attempt = partial(send.send_batch, engine, queue, inputs, topic.account, self.producer, may_overfill=True)
         try:
             results = await self.compiled.admission.send(attempt, engine.clock, self.repeats_until_s)

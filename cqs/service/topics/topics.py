@@ -66,7 +66,9 @@ async def edit(engine: Engine, topic: Topic, change: Callable[[Topic], Topic]) -
     def change_same(current: Topic | None) -> Topic:
         if current is None or current.uid != topic.uid:
             raise NotFound
-        return change(current)
+        changed = change(current)
+        is_switched = bool(changed.kms_key_id) != bool(current.kms_key_id)
+        return replace(changed, encryption_switched_ms=engine.clock.now_ms()) if is_switched else changed
 
     changed = await engine.topics.edit(topic.key, change_same)
     assert changed is not None

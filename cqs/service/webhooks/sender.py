@@ -382,9 +382,16 @@ class Sender:
         content = Notification(message=message.body, attributes=message.attributes, trace_header=message.trace_header)
         envelope = Envelope(topic=topic, notification=content, message_id=heading.message_id)
         raw = replace(subscription, attributes=subscription.attributes | {"RawMessageDelivery": "true"})
-        fan_out = FanOut(engine=engine, compiled=target.compiled, mode=self._context.mode, producer="")
+        fan_out = FanOut(
+            engine=engine,
+            compiled=target.compiled,
+            mode=self._context.mode,
+            producer="",
+            is_encrypted=message.is_encrypted,
+        )
         copy = await fan_out.dead_letter(raw, envelope, reason)
         if copy.queue is None:
-            given = heading.attach(MessageInput(message.body, message.attributes, trace_header=message.trace_header))
+            given = MessageInput(message.body, message.attributes, trace_header=message.trace_header)
+            given = heading.attach(replace(given, is_encrypted=message.is_encrypted))
             (copy,) = await kept.keep(engine, topic, subscription, [(given, reason)])
         return copy

@@ -85,7 +85,7 @@ def flatten_sends(queue: Queue, messages: Sequence[Message], has_digests: bool) 
             more["invocation"] = invocation.key if invocation.attempt == 1 else (invocation.key, invocation.attempt)
         body = one.body
         size = len(body) if body.isascii() else len(body.encode(errors="replace"))
-        values += one.address, (one.md5 or _hash(body)) if has_digests else b"", size, more
+        values += one.address, (one.md5 or _hash(body)) if has_digests and not one.is_encrypted else b"", size, more
     return values
 
 
@@ -107,7 +107,7 @@ def flatten_receives(queue: Queue, received: Sequence[Received], has_digests: bo
         message = one.message
         values += (
             one.address,
-            (message.md5 or _hash(message.body)) if has_digests and message is not None else b"",
+            (message.md5 or _hash(message.body)) if has_digests and message and not message.is_encrypted else b"",
             one.sent_ms,
             one.receive_number,
             one.receive_count,

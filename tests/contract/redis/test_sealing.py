@@ -28,7 +28,7 @@ async def test_the_limit_counts_bytes_with_those_that_encryption_adds(redis_proc
         entries = [bench.entry(number) for number in (1, 2, 3)]
         for entry, size in zip(entries, (-200, -8, 8), strict=True):
             body = letter * ((CONTENT_BYTES_MAX + size) // len(letter.encode()))
-            entry.message = Message(entry.address, body, entry.sent_ms)
+            entry.message = Message(entry.address, body, entry.sent_ms, is_encrypted=True)
         await cache.put(bench.shard, entries)
 
         taken = await cache.take(bench.shard, TakeRequest(count_max=3, visibility_ms=1_000, retention_ms=60_000))
@@ -42,7 +42,7 @@ async def test_contents_that_are_added_later_reach_redis_encrypted(redis_process
     async with cache_on(server_at(redis_process), clock=clock) as raw:
         bench, cache = bench_on(raw, clock, Shard(7)), Sealing(keys, is_on=True).wrap_cache(raw, Registry())
         await bench.open(bench.entry(1), bench.entry(2))
-        messages = [Message(number, "secret", 1) for number in (1, 2)]
+        messages = [Message(number, "secret", 1, is_encrypted=True) for number in (1, 2)]
 
         assert await cache.add_contents(bench.shard, (await cache.state(bench.shard)).epoch, messages) == 2
 

@@ -24,7 +24,9 @@ from cqs.testing.clock import ManualClock
 CLOCK = ManualClock()
 OLD, NEW = b"o" * 32, b"n" * 32
 QUEUE, OTHER = (Queue(account="1", name=f"q{n}", region="r", uid=n, created_ms=0, modified_ms=0) for n in (1, 2))
-MESSAGE = Message(1, "secret", CLOCK.now_ms(), attributes=(Attribute("a", "Binary", b"\xff"),), dedup_id="d")
+MESSAGE = Message(
+    1, "secret", CLOCK.now_ms(), attributes=(Attribute("a", "Binary", b"\xff"),), dedup_id="d", is_encrypted=True
+)
 
 
 async def open_raw():
@@ -148,7 +150,7 @@ async def test_a_node_learns_a_new_key_and_without_its_master_key_fails_instead_
 
 
 async def test_a_plain_copy_with_the_body_of_sealed_ones_is_read_as_it_is():
-    raw, copy = await open_raw(), replace(MESSAGE, body=SEALED_BODY)
+    raw, copy = await open_raw(), replace(MESSAGE, body=SEALED_BODY, is_encrypted=False)
     await raw.append(QUEUE, [copy])
 
     assert await (await begin(MemoryIdentities(), OLD)).wrap_store(raw).read(QUEUE, [1]) == [copy]

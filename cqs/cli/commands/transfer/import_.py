@@ -26,9 +26,10 @@ A new queue or topic has its attributes, tags, policies, subscriptions and tenan
 rewritten to your account and region; principals stay. An existing one gains missing subscriptions, and a warning names
 the differences.
 
-A message keeps its body, attributes, group, FIFO order, deduplication id, delay, receive count and dead-letter source.
-It gets a new id, sender and sent time, but a job keeps its id. Retention and maxReceiveCount count from the import. A
-message that was in flight can be received at once.
+A message keeps its body, attributes, group, order, encryption, deduplication id, receive count and dead-letter source,
+the time of its arrival, and the time at which it is due. It gets a new id, sender and sent time, but a job keeps its
+id. Retention and maxReceiveCount count from the import. A message that was in flight can be received at once. The
+import passes cqs:max-messages, and stops at a message that its queue can't hold back until it is due.
 
 A webhook is pending until its receiver confirms again. One with a password is subscribed only if its owner exported it
 with --file. A copy that a subscriber refused, or that waited for a webhook, is kept until `cqs topic redrive` sends it.

@@ -31,8 +31,11 @@ queue whose dead-letter queue is. The others move, and the command then fails. C
 create it in CQS first. A warning names each subscription that is left out, such as one by lambda or sms. --dry-run
 gives the same warnings, but cannot foresee a refusal for the target's permissions or other queues.
 
-A message that CQS refuses stays at the source; in a FIFO queue, so do all after it. After a failure, up to 80 messages
-may arrive twice, and each attempt counts towards the source's maxReceiveCount.
+A message that CQS refuses stays at the source; in a FIFO queue, so do all after it.
+
+From another CQS, the command moves the messages that a queue holds when its turn comes, also delayed and paused ones.
+It does not hide them, so stop the consumers first. From any other server it receives the messages, and each attempt
+counts towards the source's maxReceiveCount.
 
 The command warns of a policy that would deny everybody here, such as one that demands aws:SourceVpce. To leave it
 behind, create that queue first.
@@ -65,7 +68,7 @@ behind, create that queue first.
     default=30,
     show_default=True,
     metavar="SECONDS",
-    help="How long the source hides a batch that is being moved.",
+    help="How long a source other than CQS hides a batch that is being moved.",
 )
 @click.option(
     "--yes", "is_sure", is_flag=True, help="Move the messages even though this server keeps its data only in memory."
@@ -86,8 +89,7 @@ def command(
     only those queues and their dead-letter queues are migrated.
 
     Each message is deleted at the source once it is stored here. The command fails if any message is left at the
-    source. If the command fails or is killed, run it again. Nothing is lost, and only the batches that were being moved
-    may arrive twice.
+    source. If the command fails or is killed, run it again. It goes on where it stopped, and nothing is lost.
 
     If this server needs a different access key from the one in AWS_ACCESS_KEY_ID, set TO_AWS_ACCESS_KEY_ID and
     TO_AWS_SECRET_ACCESS_KEY.

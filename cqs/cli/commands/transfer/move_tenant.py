@@ -11,7 +11,8 @@ from cqs.cli.commands.progress import showing_progress
 from cqs.cli.commands.retrying import RetryingClient
 from cqs.cli.commands.server_command import Session, retrying_command, with_epilog
 from cqs.cli.commands.transfer.durability import describe_volatility
-from cqs.cli.transfer.tenant_move import Move, Place, SamePool, naming_target
+from cqs.cli.transfer.mover import naming_target
+from cqs.cli.transfer.tenant_move import Move, Place, SamePool
 from cqs.client import CallFailed, Client
 from cqs.client.options import widen_endpoint
 from cqs.errors import CqsError
@@ -22,7 +23,7 @@ _UNFINISHED = "Nothing is lost, but the tenant may be paused at the source: run 
 
 _DETAILS = """
 Messages arrive as by `cqs import`. The move stops if the target refuses one. After an interruption the tenant stays
-paused until you run the command again, which may repeat some messages.
+paused until you run the command again, which stores no message twice.
 """
 
 
@@ -43,12 +44,12 @@ paused until you run the command again, which may repeat some messages.
 def command(session: Session, pool: str, tenant: str, to: str, must_exist: bool, is_sure: bool) -> None:
     """Move the messages of TENANT, and the limits set for it, from POOL to another pool on this or another CQS server.
 
-    The tenant is paused in POOL until it has no messages left there. Messages in flight either finish or time out. If
-    the move is interrupted, nothing is lost, and you can run the command again. If the target needs a different access
-    key, set TO_AWS_ACCESS_KEY_ID and TO_AWS_SECRET_ACCESS_KEY.
+    The command pauses the tenant in POOL, and moves the messages that it has then. Messages in flight either finish or
+    time out. If the move is interrupted, nothing is lost, and you can run the command again. If the target needs a
+    different access key, set TO_AWS_ACCESS_KEY_ID and TO_AWS_SECRET_ACCESS_KEY.
 
-    Messages that are sent to the old pool after the move are delivered from the old pool. Point the senders at the new
-    pool, and then run the command again.
+    Messages that are sent to the old pool during or after the move are delivered from the old pool. Point the senders
+    at the new pool, and then run the command again.
     """
     if not tenant or "/" in tenant:
         raise click.BadParameter("expected the part of a message group before its first /", param_hint="TENANT")
@@ -56,7 +57,7 @@ def command(session: Session, pool: str, tenant: str, to: str, must_exist: bool,
     with closing(_build_target_client(to, session.client.endpoint)) as client, showing_progress() as show:
         with naming_target():
             target = Place(client, client.queue_url(to))
-        move = Move(source, target, tenant, show)
+        move = Move(source, target, tenant, show, session.warn)
         try:
             move.check()
         except SamePool as error:

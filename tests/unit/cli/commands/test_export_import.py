@@ -96,7 +96,7 @@ def test_fifo_messages_come_by_sequence() -> None:
             return {"Messages": [a, b, c]}
 
     client: Any = Server()
-    assert [one.body for one in Lister(client, pytest.fail).list_queue("url")] == ["b", "a", "c"]
+    assert [one.body for one in Lister(client, pytest.fail).list_queue("url", is_pool=False)] == ["b", "a", "c"]
 
 
 async def test_failed_export_replaces_no_file_and_is_not_taken_for_a_whole_one(
@@ -189,6 +189,8 @@ async def test_what_an_import_leaves_out_is_told(shell: Shell) -> None:
     assert [line for line in result.stderr.splitlines() if line.startswith("cqs: ")] == [
         "cqs: jobs gets no RedrivePolicy: there is no queue jobs-dead",
         "cqs: steps.fifo exists and keeps its settings; the export has another ContentBasedDeduplication",
+        "cqs: this server checks no signatures, so it stores encrypted messages in plain text unless it has "
+        "encrypt_messages",
         "cqs: the export had 3 queues and 4 messages, but this file has 2 queues and 3 messages",
     ]
     assert (await shell.json("set", "steps.fifo"))["Attributes"]["ContentBasedDeduplication"] == "true"

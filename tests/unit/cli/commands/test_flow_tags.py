@@ -1,6 +1,5 @@
 """The commands set and carry the tags of flow control, and lose nothing at a full queue."""
 
-import json
 
 import pytest
 
@@ -57,24 +56,13 @@ async def test_send_says_which_lines_a_full_queue_has_refused(shell):
     assert await bodies(shell, "orders") == ["1", "2", "3"]
 
 
-@pytest.mark.parametrize("name", ["orders", "orders.fifo"])
-async def test_an_import_stops_at_a_full_queue_and_its_repeat_goes_on(shell, other, name):
-    await shell.node.bench.send(shell.node.bench.engine.registry.find(QueueName(ACCOUNT, name)), *"abcde")
-    export = await shell.text("export", name)
-    await other.text("set", name, "-t", "cqs:max-messages=3")
+async def test_an_import_fills_a_queue_beyond_its_limit_and_goes_on_to_later_queues(shell, other):
+    await shell.node.bench.send(shell.node.world.standard, *"abcde")
+    await shell.text("set", "orders", "-t", "cqs:max-messages=3")
+    await shell.text("create", "parcels")
+    await shell.text("send", "parcels", "f")
+    await other.text("set", "orders", "-t", "cqs:max-messages=3")
 
-    assert FULL + " 3 messages imported; a repeat continues" in await failure(other, "import", given=export)
-    assert FULL in await failure(other, "import", given=export)
-    await other.text("set", name, "-t", "cqs:max-messages=5")
-    await other.text("import", given=export)
+    await other.text("import", given=await shell.text("export"))
 
-    assert await bodies(other, name) == list("abcde")
-
-
-async def test_a_repeated_step_of_an_import_is_not_refused(shell):
-    await shell.text("set", "orders", "-t", "cqs:max-messages=1")
-    step = {"QueueUrl": f"http://localhost:9324/{ACCOUNT}/orders", "ImportId": "i", "NewCheckpoint": "1"}
-
-    for _ in range(2):
-        reply = await shell.node.world.json("ContinueImport", **step, Entries=[{"MessageBody": "a"}])
-        assert json.loads(reply.body) == {"Checkpoint": "1"}
+    assert await bodies(other, "orders", "parcels") == list("abcdef")

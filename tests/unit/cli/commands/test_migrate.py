@@ -14,7 +14,9 @@ from cqs.cli.transfer.export_format import QueueLine
 from cqs.client import CallFailed, Client
 from cqs.errors import ConfigError
 from cqs.model import limits
+from cqs.model.sharding.shard import shard_of
 from cqs.service.engine import Tuning
+from cqs.service.revisibility import reveal
 from tests.integration.process import serving
 from tests.protocol.measured import measured
 from tests.support.shell import Shell
@@ -70,12 +72,30 @@ def intercept(monkeypatch, before):
     monkeypatch.setattr(Client, "call", intercepted)
 
 
+def refuse_cancels(action, _):
+    if action == "CancelMessages":
+        raise CallFailed("no pool", "UnsupportedOperation", 400)
+
+
+@pytest.fixture
+def _received(monkeypatch):
+    """The source can only deliver its messages, like any server other than today's CQS."""
+    intercept(monkeypatch, refuse_cancels)
+
+
+@pytest.fixture(params=["listed", "received"])
+def way(request):
+    if request.param == "received":
+        request.getfixturevalue("_received")
+    return request.param
+
+
 def deny(condition, **statement):
     denial = {"Effect": "Deny", "Principal": "*", "Action": "sqs:*", "Resource": "*", "Condition": condition}
     return json.dumps({"Statement": [denial | statement]})
 
 
-async def test_large_messages_arrive_with_their_attributes_and_past(old, new):
+async def test_large_messages_arrive_with_their_attributes_and_past(old, new, way):
     large = [letter * limits.MESSAGE_SIZE_MAX for letter in "ab"]
     attributes = {"blob": {"DataType": "Binary", "BinaryValue": "AP8="}}
     for body in large:
@@ -91,7 +111,7 @@ async def test_large_messages_arrive_with_their_attributes_and_past(old, new):
     assert await bodies(old, "orders") == []
 
 
-async def test_fifo_messages_keep_their_order_and_none_is_deduplicated(old, new):
+async def test_fifo_messages_keep_their_order_and_none_is_deduplicated(old, new, way):
     texts = [str(number // 2) for number in range(25)]
     same = {"MessageGroupId": "g", "MessageDeduplicationId": "same"}
     await store(old, "orders.fifo", *({"MessageBody": text, **same} for text in texts))
@@ -100,6 +120,7 @@ async def test_fifo_messages_keep_their_order_and_none_is_deduplicated(old, new)
     assert await bodies(new, "orders.fifo") == texts
 
 
+@pytest.mark.usefixtures("_received")
 async def test_a_message_that_the_receive_dead_letters_arrives_in_the_dead_letter_queue(old, new):
     await old.text("create", "dead")
     redrive = json.dumps({"deadLetterTargetArn": f"{ARN}dead", "maxReceiveCount": 1})
@@ -227,7 +248,7 @@ async def test_a_dry_run_tells_that_the_target_takes_no_messages(old, new, monke
     assert "without --strict" in (await migrate(old, new, "--dry-run")).stderr
 
 
-async def test_delayed_and_in_flight_messages_that_stay_are_a_failure(old, new):
+async def test_delayed_and_in_flight_messages_that_stay_are_a_failure(old, new, way):
     await old.text("send", "orders", "taken")
     await old.text("receive", "orders")
     await old.text("send", "orders", "later", "--delay", "600")
@@ -236,14 +257,16 @@ async def test_delayed_and_in_flight_messages_that_stay_are_a_failure(old, new):
     result = await migrate(old, new, "orders", "--wait", "0")
 
     assert "still has messages in orders" in str(result.exception)
-    assert result.stdout.split()[-5:] == ["orders", "1", "0", "1", "1"]
+    assert result.stdout.split()[-5:] == ["orders", *{"listed": "2010", "received": "1011"}[way]]
 
 
 @pytest.mark.parametrize(("queue", "arrived"), [("orders", ["a", "c"]), ("orders.fifo", ["a"])])
-async def test_a_refused_message_stays_at_the_source_and_is_not_overtaken(old, new, monkeypatch, queue, arrived):
+async def test_a_refused_message_stays_at_the_source_and_is_not_overtaken(old, new, monkeypatch, way, queue, arrived):
     def spoil(action, members):
-        if action == "ImportMessages":
-            members["Entries"] = [{"MessageBody": ""} if one.message_body == "b" else one for one in members["Entries"]]
+        if action == "ContinueImport":
+            members["Entries"] = [
+                {"MessageBody": ""} if one["MessageBody"] == "b" else one for one in members["Entries"]
+            ]
 
     await store(old, queue, *({"MessageBody": body, "MessageGroupId": "g"} for body in "abc"))
     intercept(monkeypatch, spoil)
@@ -251,46 +274,50 @@ async def test_a_refused_message_stays_at_the_source_and_is_not_overtaken(old, n
     result = await migrate(old, new, queue)
 
     assert result.exit_code == 1 and "the target refuses message" in result.stderr
+    left = str(3 - len(arrived))
     assert await bodies(new, queue) == arrived
-    assert result.stdout.split()[-4:] == [str(len(arrived)), "0", str(3 - len(arrived)), "0"]
+    assert result.stdout.split()[-4:] == [str(len(arrived)), *((left, "0") if way == "listed" else ("0", left)), "0"]
 
 
 @pytest.mark.parametrize(("code", "receives"), [("UnknownOperationException", "0"), ("InternalError", "1")])
+@pytest.mark.usefixtures("_received")
 async def test_a_target_that_fails_loses_nothing(old, new, monkeypatch, code, receives):
     def fail(action, members):
-        if action == "ImportMessages" and (members["Entries"] or receives == "0"):
+        if action == "ContinueImport" and (members["Entries"] or receives == "0"):
             raise CallFailed("no", code, 500 if members["Entries"] else 400)
 
     message_id = (await old.text("send", "orders", "a")).strip()
     intercept(monkeypatch, fail)
 
-    assert str((await migrate(old, new, "orders")).exception).startswith("the target, orders: no")
+    error = str((await migrate(old, new, "orders")).exception)
+
+    assert error.startswith("orders: the target: no" if receives == "1" else "messages need a CQS without --strict")
     (kept,) = await old.json("peek", "orders", "--id", message_id)
     assert kept["Attributes"]["ApproximateReceiveCount"] == receives
 
 
+@pytest.mark.usefixtures("_received")
 async def test_a_source_that_does_not_delete_is_a_failure(old, new, monkeypatch):
     await old.text("send", "orders", "a")
-    intercept(monkeypatch, lambda action, _: action == "DeleteMessageBatch" and {"Failed": [{"Code": "No"}]})
+    intercept(monkeypatch, lambda action, _: action == "DeleteMessageBatch" and {"Failed": [{"Id": "0", "Code": "No"}]})
 
     result = await migrate(old, new, "orders")
 
     assert result.exit_code == 1 and "the source keeps 1 copied message: No" in result.stderr
 
 
-async def test_following_moves_what_is_sent_after_the_source_was_empty(old, new, monkeypatch):
-    receives = []
+async def test_following_moves_what_is_sent_after_the_source_was_empty(old, new, monkeypatch, way):
+    counts, count = [], Client.get_queue_attributes
 
-    def produce(action, members):
-        if action == "ReceiveMessage":
-            receives.append(members)
-            if len(receives) == 5:
-                with Client(url_of(old), environ={}) as client:
-                    client.send_message(members["QueueUrl"], "late")
-            if len(receives) == 10:
-                raise KeyboardInterrupt
+    def produce(client, url, *names):
+        counts.append(url)
+        if len(counts) == 5:
+            client.send_message(url, "late")
+        if len(counts) == 10:
+            raise KeyboardInterrupt
+        return count(client, url, *names)
 
-    intercept(monkeypatch, produce)
+    monkeypatch.setattr(Client, "get_queue_attributes", produce)
 
     assert (await migrate(old, new, "orders", "--follow")).exit_code == 130
     assert await bodies(new, "orders") == ["late"]
@@ -355,6 +382,7 @@ async def test_a_repeat_does_not_warn_of_a_policy_that_is_only_laid_out_differen
 
 
 @pytest.mark.parametrize(("tag", "is_paused"), [("true", True), ("2001-01-01T00:00:00Z", False)])
+@pytest.mark.usefixtures("_received")
 async def test_a_pause_is_named_at_the_source_and_at_the_target(old, new, tag, is_paused):
     await old.text("create", "held", "-t", f"cqs:paused={tag}")
     await old.text("send", "held", "one")
@@ -419,22 +447,86 @@ def test_a_real_server_tells_whether_it_runs_in_memory(tmp_path):
             assert server.call("HealthCheck")["InMemory"] is is_in_memory
 
 
-async def test_a_queue_whose_receives_delete_is_not_emptied(old, new):
-    await old.text("set", "orders", "--tag", "cqs:delivery=single")
-    await old.text("send", "orders", "one")
+@pytest.mark.parametrize("tag", ["cqs:delivery=single", "cqs:archive=done"])
+async def test_a_queue_whose_receives_or_deletes_do_more_moves_only_unreceived(old, new, way, tag):
+    await old.text("create", "done")
+    await old.text("set", "orders", "--tag", tag)
+    await old.text("send", "orders", "--lines", given="a\nb")
 
     result = await migrate(old, new)
 
-    assert (result.exit_code, "remove its tag cqs:delivery" in str(result.exception)) == (1, True)
-    assert await bodies(old, "orders") == ["one"]
+    if way == "received":
+        assert (result.exit_code, f"remove its tag {tag.partition('=')[0]}" in str(result.exception)) == (1, True)
+        assert await bodies(old, "orders") == ["a", "b"]
+    else:
+        assert result.exit_code == 0, result.output
+        assert await bodies(new, "orders") == ["a", "b"]
+        assert await bodies(old, "orders") == await bodies(old, "done") == await bodies(new, "done") == []
 
 
-async def test_a_full_target_stops_its_queue_and_the_rest_stays_at_the_source(old, new):
-    await old.node.bench.send(old.node.world.standard, *"abcde")
-    await new.text("set", "orders", "-t", "cqs:max-messages=3")
+@pytest.mark.parametrize("tag", ["cqs:rate=0.01", "cqs:paused=true"])
+async def test_messages_that_the_source_holds_back_are_moved_or_fail_the_command(old, new, way, tag):
+    await old.text("set", "orders", "--tag", tag)
+    await old.text("send", "orders", "--lines", given="a\nb\nc")
 
-    result = await migrate(old, new, "orders")
+    result = await migrate(old, new, "--wait", "0")
 
-    assert result.exit_code and result.stderr.count("The queue orders is full") == 1
-    assert await bodies(new, "orders") == ["a", "b", "c"]
-    assert [one.body for one in await old.node.bench.stored(old.node.world.standard)] == ["d", "e"]
+    assert result.exit_code == (way == "received"), result.output
+    assert await bodies(new, "orders") + await bodies(old, "orders") == ["a", "b", "c"]
+    assert bool(await bodies(old, "orders")) == (way == "received")
+
+
+async def test_a_message_in_flight_holds_back_the_rest_of_its_group(old, new):
+    await store(old, "orders.fifo", *({"MessageBody": body, "MessageGroupId": body[0]} for body in ("a0", "a1", "b0")))
+    await old.node.bench.receive(old.node.world.fifo, count_max=1, visibility_ms=1_000)
+
+    assert (await migrate(old, new, "--wait", "0")).exit_code == 1
+    assert await bodies(new, "orders.fifo") == ["b0"]
+
+    old.node.bench.clock.advance_ms(1_000)
+    await reveal(old.node.bench.engine, shard_of(old.node.world.fifo))
+    assert (await migrate(old, new)).exit_code == 0
+    assert await bodies(new, "orders.fifo") == ["b0", "a0", "a1"]
+
+
+async def test_a_received_batch_that_was_stored_and_not_deleted_is_not_stored_again(old, new, monkeypatch):
+    def fail(action, _):
+        if action == "DeleteMessageBatch":
+            raise CallFailed("no", "AccessDenied", 403)
+
+    await old.text("send", "orders", "--lines", given="a\nb")
+    intercept(monkeypatch, refuse_cancels)
+    with monkeypatch.context() as patch:
+        intercept(patch, fail)
+        assert (await migrate(old, new, "orders", "--visibility-timeout", "1")).exit_code == 1
+    old.node.bench.clock.advance_ms(1_000)
+    await reveal(old.node.bench.engine, shard_of(old.node.world.standard))
+
+    assert (await migrate(old, new, "orders")).exit_code == 0
+    assert (await bodies(old, "orders"), await bodies(new, "orders")) == ([], ["a", "b"])
+
+
+async def test_a_message_that_a_consumer_takes_during_its_move_is_stored_once(old, new, monkeypatch):
+    def consume(action, members):
+        if action == "ContinueImport" and members["Entries"]:
+            with Client(url_of(old), environ={}) as client:
+                client.call("ReceiveMessage", QueueUrl=client.queue_url("orders"))
+
+    await old.text("send", "orders", "a")
+    intercept(monkeypatch, consume)
+
+    result = await migrate(old, new, "orders", "--wait", "0")
+    assert (result.exit_code, "stop the consumers" in result.stderr) == (1, True)
+
+    old.node.bench.clock.advance_ms(60_000)
+    await reveal(old.node.bench.engine, shard_of(old.node.world.standard))
+    assert (await migrate(old, new, "orders")).exit_code == 0
+    assert (await bodies(old, "orders"), await bodies(new, "orders")) == ([], ["a"])
+
+
+async def test_a_target_that_would_lose_times_and_encryption_gets_no_message(old, new, monkeypatch):
+    await old.text("send", "orders", "a")
+    intercept(monkeypatch, lambda action, _: action == "ContinueImport" and {"Checkpoint": ""})
+
+    assert "upgrade it" in str((await migrate(old, new)).exception)
+    assert await bodies(old, "orders") == ["a"]

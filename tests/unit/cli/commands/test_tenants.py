@@ -7,9 +7,12 @@ from contextlib import closing
 import pytest
 
 from cqs.cli.commands.endpoint import client_of
-from cqs.cli.transfer import copying, tenant_move
+from cqs.cli.transfer import tenant_move
 from cqs.client import Client
 from cqs.errors import CqsError
+from cqs.model import ids, limits
+from cqs.model.queue import QueueName
+from cqs.model.sharding.shard import shard_of
 from tests.compat.pool_sample import HOUR_MS, build_attributes
 from tests.protocol.measured import measured
 from tests.support.shell import Shell
@@ -114,7 +117,7 @@ async def test_move_keeps_everything_and_leaves_other_tenants(here, there, where
 
 @pytest.mark.parametrize("own", [{}, {"Rate": 5}, {"Weight": 2, "Paused": True}], ids=str)
 async def test_move_is_stopped_at_every_call_and_run_again(here, there, monkeypatch, own):
-    monkeypatch.setattr(copying, "PAGE", 2)
+    monkeypatch.setattr(limits, "IMPORT_ENTRIES_MAX", 2)
     left = -1
 
     def call(client, action, **members):
@@ -139,7 +142,7 @@ async def test_move_is_stopped_at_every_call_and_run_again(here, there, monkeypa
         await here.text(*command)
 
         bodies = sorted(one["Body"] for one in await target.peek())
-        assert set(bodies) == {"keyed", "plain", "far"} and bodies.count("keyed") == 1 and len(bodies) <= 4, calls
+        assert bodies == ["far", "keyed", "plain"], calls
         assert await target.read_own_limits() == ({"acme": own} if own else {}), calls
         assert not (await source.call("ListTenants")).get("Tenants"), calls
         assert await source.read_tags() == await target.read_tags() == {"cqs:pool": "true"}, calls
@@ -149,7 +152,7 @@ async def test_move_is_stopped_at_every_call_and_run_again(here, there, monkeypa
     assert calls > 15
 
 
-async def test_move_waits_for_messages_in_flight_and_takes_new_sends(here, monkeypatch):
+async def test_move_waits_for_messages_in_flight_and_leaves_new_sends(here, monkeypatch):
     source, target = await Pool.create(here), await Pool.create(here, "large")
     for body in ("finishes", "fails"):
         await source.send("acme", body)
@@ -164,10 +167,12 @@ async def test_move_waits_for_messages_in_flight_and_takes_new_sends(here, monke
         assert await source.receive() is None
 
     monkeypatch.setattr(tenant_move, "sleep", lambda _: asyncio.run_coroutine_threadsafe(work(), loop).result())
-    await here.text("move-tenant", "jobs", "acme", "--to", "large")
+    result = await here.run("move-tenant", "jobs", "acme", "--to", "large")
 
+    assert (result.exit_code, "sent during the move stay" in result.stderr) == (0, True)
+    assert [one["Body"] for one in await source.peek()] == ["late"]
     found = {one["Body"]: one.get("VisibleAt") for one in await target.peek()}
-    assert found == {"fails": here.node.bench.clock.now_ms() + HOUR_MS, "late": None}
+    assert found == {"fails": here.node.bench.clock.now_ms() + HOUR_MS}
 
 
 async def test_large_messages_are_moved_in_several_calls(here):
@@ -307,3 +312,20 @@ async def test_dead_job_is_peeked_at_as_text_and_resent(here):
     for options in (["--traceback"], ["--id", job]):
         assert (await here.text("peek", "dead", *options)).splitlines()[-2:] == ["    a", r"    b\r\x9b"]
     assert "had expired" in (await here.run("resend", "dead", job, "--to", "jobs")).stderr
+
+
+async def test_move_waits_for_a_stored_message_that_the_cache_lacks_and_stores_it_once(here, monkeypatch):
+    source, target = await Pool.create(here), await Pool.create(here, "large")
+    address = ids.parse(await source.send("acme", "uncached"))
+    engine, loop = here.node.bench.engine, asyncio.get_running_loop()
+    pool = engine.registry.find(QueueName(here.account, "jobs"))
+    await engine.cache.remove(shard_of(pool), [address])
+
+    def load(_):
+        here.node.bench.clock.advance_ms(HOUR_MS)
+        asyncio.run_coroutine_threadsafe(engine.coherence.filler.reload(pool), loop).result()
+
+    monkeypatch.setattr(tenant_move, "sleep", load)
+    await here.text("move-tenant", "jobs", "acme", "--to", "large")
+
+    assert (await here.node.bench.stored(pool), [one["Body"] for one in await target.peek()]) == ([], ["uncached"])
