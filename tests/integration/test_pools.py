@@ -88,7 +88,7 @@ def test_move_between_servers_with_other_keys_is_killed_and_run_again(tmp_path):
         while found := b.call("ReceiveMessage", "jobs", other, **ten).get("Messages"):
             bodies += [one["Body"] for one in found]
         assert set(bodies) == {"in flight", *map(str, range(1_000))}
-        assert len(bodies) <= 1_001 + 100
+        assert len(bodies) == 1_001
 
 
 @pytest.mark.extended

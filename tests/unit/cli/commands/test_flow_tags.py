@@ -1,6 +1,5 @@
 """The commands set and carry the tags of flow control, and lose nothing at a full queue."""
 
-
 import pytest
 
 from cqs.model.queue import QueueName
