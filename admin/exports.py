@@ -1,7 +1,8 @@
 """Downloads: tables as CSV, and queues as the TOML that `cqs serve` reads (`[[queue]]`). Always sent as attachments.
 
 Message bodies are untrusted, and a spreadsheet evaluates a cell that starts like a formula, so such a start is prefixed
-with a quote. The rest of a cell stays as it is, so the file must be read with commas as its separators.
+with a quote. This also applies in the middle of a text: a spreadsheet set to semicolons or tabs ignores our commas and
+quotes, and starts a new cell after each of its own separators and each line break.
 """
 
 import asyncio
@@ -19,7 +20,8 @@ from cqs.model.options.table import PAUSED
 from cqs.model.queue import Queue, name_of_arn
 from cqs.service.queue_attributes import to_attributes
 
-_FORMULA = re.compile(r'[\t\r\n\0]|[\s\0"]*+[=+\-@\uff1d\uff0b\uff0d\uff20]')
+_BLANK = ("\t", "\r", "\n", "\0")
+_CELL_START = re.compile(r'((?:\A|[;\t\r\n])[\s\0";]*+)(?=([=+\-@\uff1d\uff0b\uff0d\uff20])?)')
 _NUMBER = re.compile(r"-?[0-9]+(\.[0-9]+)?")
 _PLAIN_NAME = re.compile(r"[^A-Za-z0-9._-]+")
 
@@ -59,7 +61,10 @@ def as_toml(queues: Sequence[Queue], home: str) -> bytes:
 
 def _cell(value: object) -> str:
     text = "" if value is None else str(value)
-    return "'" + text if _FORMULA.match(text) and not _NUMBER.fullmatch(text) else text
+    if _NUMBER.fullmatch(text):
+        return text
+    harmless = _CELL_START.sub(lambda start: start[1] + ("'" if start[2] else ""), text)
+    return "'" + harmless if harmless.startswith(_BLANK) else harmless
 
 
 def _declared(queue: Queue, home: str, is_dead_letter_queue: bool) -> str:
@@ -77,7 +82,7 @@ def _declared(queue: Queue, home: str, is_dead_letter_queue: bool) -> str:
         attributes["MessageRetentionPeriod"] = str(settings.retention_ms // 1_000)
     if attributes:
         lines.append(f"attributes = {_table(attributes)}")
-    if tags := {name: text for name, text in queue.tags.items() if name != PAUSED.name}:  # Each start would pause it.
+    if tags := {name: text for name, text in queue.tags.items() if name != PAUSED.name}:  # A pause is no definition.
         lines.append(f"tags = {_table(tags)}")
     return "\n".join(lines) + "\n"
 

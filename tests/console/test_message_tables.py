@@ -2,6 +2,7 @@
 
 import csv
 import io
+import re
 import threading
 from collections.abc import Iterable, Sequence
 
@@ -59,16 +60,17 @@ async def test_a_body_is_no_formula(desk: Desk) -> None:
 
 
 @pytest.mark.parametrize("formula", ["=1+1", "+1+1", "-1+1", "@SUM(1)", "=cmd|'/c calc'!A0", "\uff1d1+1"])
-@pytest.mark.parametrize("before", ["", " ", "\t", "\r", "\n", "\0", '"', '""'])
-def test_the_beginning_of_a_cell_is_no_formula(before: str, formula: str) -> None:
-    file = exports.as_csv(("body",), [(before + formula,)]).decode("utf-8-sig")
+@pytest.mark.parametrize("before", ["", " ", "\t", "\r", "\n", "\0", '"', '""', "a;", 'a";"', "a\t", 'a\n"', "a;; \t"])
+def test_no_part_of_a_body_is_a_formula_whatever_separates_cells(before: str, formula: str) -> None:
+    file = exports.as_csv(("id", "body", "why"), [("1", f"{before}{formula};Berlin", formula)]).decode("utf-8-sig")
 
-    assert list(csv.reader(io.StringIO(file, newline="")))[1] == [f"'{before}{formula}"]
+    read = [csv.reader(io.StringIO(file, newline=""), delimiter=one) for one in ",;\t"]
+    for cell in [cell for rows in read for row in rows for cell in row] + re.split(r"[;\t\r\n]", file):
+        assert not cell.lstrip(' \t\r\n\0"').startswith(("=", "+", "-", "@", "\uff1d"))
+        assert not cell.startswith(("\t", "\r", "\n", "\0"))
 
 
-@pytest.mark.parametrize(
-    "body", ["-5", "-0.25", '{"a": [1, -2], "b": "x = y"}', "a - b; c", "'=1", "x;;y\n\n", "items:\n- a\n-b", "a;-1"]
-)
+@pytest.mark.parametrize("body", ["-5", "-0.25", '{"a": [1, -2], "b": "x = y"}', "a - b; c", "'=1", "x;;y\n\n"])
 def test_a_harmless_body_is_exported_as_it_is(body: str) -> None:
     file = exports.as_csv(("body",), [(body,)]).decode("utf-8-sig")
 
