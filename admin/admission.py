@@ -12,7 +12,7 @@ from aiohttp import web
 from cqs.auth.accounts import is_console_locked
 from cqs.errors import AccessDenied, CqsError
 from cqs.model.identity import Role, User
-from cqs.util.disclosure import UNAVAILABLE, may_see_details
+from cqs.util.disclosure import UNAVAILABLE, is_from_here
 
 from .console import Console
 from .context import RequestContext
@@ -56,7 +56,7 @@ def describe_failure(console: Console, request: web.BaseRequest, error: CqsError
     so the session is checked against the users that were last read."""
     users = {user.name: user for user in console.accounts.get_cached_identities().users}
     user = _find_user(console.sessions.read(request.cookies.get(COOKIE, "")), users)
-    return str(error) if user is not None or (console.about.is_open and may_see_details(request)) else UNAVAILABLE
+    return str(error) if user is not None or (console.about.is_open and is_from_here(request)) else UNAVAILABLE
 
 
 def _find_user(session: Session | None, users: dict[str, User]) -> User | None:

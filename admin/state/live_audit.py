@@ -88,7 +88,7 @@ async def _parse_response(response: aiohttp.ClientResponse) -> LiveAudit:
     if response.status == HTTPStatus.NO_CONTENT:
         return LiveAudit(problem="is running, but has not read a journal file yet")
     if response.status == HTTPStatus.UNAUTHORIZED:
-        return LiveAudit(problem="does not accept this server's metrics_token")
+        return LiveAudit(problem="does not accept this server's metrics_token; give both the same one")
     if response.status != HTTPStatus.OK:
         return LiveAudit(problem=f"answered with HTTP status {response.status}")
     content = bytearray()

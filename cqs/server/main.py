@@ -610,7 +610,7 @@ async def _accept(server: _Server, stop: Shutdown) -> None:
         why_not_accepting=gateway.explain_not_accepting if gateway else None,
         troubles=lambda: server.readiness.troubles,
         public_troubles=server.readiness.list_public_texts,
-        metrics_token=config.monitoring.metrics_token,
+        operators=wiring.find_operators(config),
         is_shedding=bool if engine.cluster.is_standalone else server.readiness.is_shedding,
         build_mounts=server.build_mounts,
         is_ready_before_loading=engine.cluster.is_standalone,  # A damaged installation must halt a rolling update.

@@ -1,10 +1,9 @@
-"""Decides who may read the details of a server's problems without a login, and redacts them for everybody else.
+"""Redacts the details of a server's problems for strangers, who are all but its operators (`cqs.util.operators`).
 
 Details name hosts, roles, tables and paths, and quote other programs. No filter could find all of those, so a stranger
 gets only fixed sentences.
 """
 
-import hmac
 from collections.abc import Iterable
 from enum import StrEnum
 from typing import Any, Protocol
@@ -55,17 +54,10 @@ def redact_refusal(reason: str) -> str:
     return reason and next((one.value for one in Refusal if reason.startswith(one)), UNAVAILABLE)
 
 
-def may_see_details(request: HttpRequest, token: str = "") -> bool:
-    """Returns whether the request comes from this machine, or has the metrics token."""
+def is_from_here(request: HttpRequest) -> bool:
+    """Returns whether the request comes from this machine, as `is_local` judges it."""
     own_address = (request.get_extra_info("sockname") or [""])[0]
-    return has_token(request, token) or is_local(request.remote or "", request.raw_headers, own_address)
-
-
-def has_token(request: HttpRequest, token: str) -> bool:
-    """Returns whether this is the request's bearer token. Nobody has the empty one."""
-    header = next((value for name, value in request.raw_headers if name.lower() == b"authorization"), b"")
-    scheme, _, given = header.partition(b" ")
-    return bool(token) and scheme.lower() == b"bearer" and hmac.compare_digest(given.strip(), token.encode())
+    return is_local(request.remote or "", request.raw_headers, own_address)
 
 
 def is_local(peer: str, headers: Iterable[tuple[bytes, bytes]], own_address: str = "") -> bool:

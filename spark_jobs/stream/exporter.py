@@ -1,10 +1,10 @@
 """Serves what the streaming audit has published: `/metrics` for Prometheus, and `/figures.json` for the console.
 
-Both name the queues of all accounts. So the servers' bearer token guards them too, if `CQS_METRICS_TOKEN` or
-`CQS_METRICS_TOKEN_FILE` gives it.
+Both name the queues of all accounts, so they are guarded as a server's metrics are (`cqs.util.operators`). The token is
+in `CQS_METRICS_TOKEN` or `CQS_METRICS_TOKEN_FILE`. The audit assumes that the servers check keys, unless `CQS_AUTH` is
+`open`.
 """
 
-import hmac
 import os
 import socket
 import threading
@@ -18,6 +18,7 @@ from socketserver import ThreadingTCPServer
 
 from py4j.protocol import Py4JError
 
+from cqs.util.operators import Operators, build_operators
 from cqs.util.text import read_bytes
 from spark_jobs.common import files
 from spark_jobs.common.errors import JobError
@@ -37,7 +38,7 @@ def serve_figures(output: str, host: str, port: int) -> Iterator[int]:
     """Serves the files of this output until the block ends, and yields the port; 0 takes a free one. Before the first
     batch, `/figures.json` answers 204. Raises JobError if the address or the token can't be used."""
     try:
-        server = _Server(output, host, port, _read_token())
+        server = _Server(output, host, port, _read_operators())
     except (OSError, OverflowError) as error:
         raise JobError(f"The audit can't serve its metrics on {host}, port {port}: {error}") from error
     with server:
@@ -49,21 +50,22 @@ def serve_figures(output: str, host: str, port: int) -> Iterator[int]:
             server.reader.shutdown(wait=False)
 
 
-def _read_token() -> bytes:
-    if not (path := os.environ.get("CQS_METRICS_TOKEN_FILE")):
-        return os.fsencode(os.environ.get("CQS_METRICS_TOKEN", ""))
-    if not (token := read_bytes(Path(path)).strip()):
+def _read_operators() -> Operators:
+    token = os.environ.get("CQS_METRICS_TOKEN", "")
+    if (path := os.environ.get("CQS_METRICS_TOKEN_FILE")) and not (
+        token := os.fsdecode(read_bytes(Path(path)).strip())
+    ):
         raise JobError(f"{path}, which CQS_METRICS_TOKEN_FILE names, is empty.")
-    return token
+    return build_operators(token, is_open=os.environ.get("CQS_AUTH", "").strip().lower() == "open")
 
 
 class _Server(ThreadingTCPServer):
     allow_reuse_address = daemon_threads = True
 
-    def __init__(self, output: str, host: str, port: int, token: bytes) -> None:
+    def __init__(self, output: str, host: str, port: int, operators: Operators) -> None:
         self.address_family = socket.AF_INET6 if ":" in host else socket.AF_INET
         super().__init__((host, port), _Handler)
-        self.token = token
+        self.operators = operators
         self.reader = ThreadPoolExecutor(1)  # Each thread that reads a URL gets a connection to the JVM.
         self._output = output
         self._latest = {METRICS: _NOTHING_READ, FIGURES: b""}
@@ -76,6 +78,8 @@ class _Server(ThreadingTCPServer):
 
 
 class _Handler(BaseHTTPRequestHandler):
+    """Answers the requests of one connection. Implements `cqs.util.disclosure.HttpRequest`."""
+
     server: _Server
     timeout = _IDLE_S_MAX
 
@@ -83,10 +87,22 @@ class _Handler(BaseHTTPRequestHandler):
         with suppress(ConnectionError):
             super().handle()
 
+    @property
+    def remote(self) -> str:
+        return str(self.client_address[0])
+
+    @property
+    def raw_headers(self) -> list[tuple[bytes, bytes]]:
+        return [(name.encode("latin-1"), value.encode("latin-1")) for name, value in self.headers.items()]
+
+    def get_extra_info(self, name: str) -> object:
+        return {"peername": self.client_address, "sockname": self.connection.getsockname()}[name]
+
     def do_GET(self) -> None:
-        given = self.headers.get("Authorization", "").encode("latin-1")
-        if self.server.token and not hmac.compare_digest(given, b"Bearer " + self.server.token):
-            return self.send_error(HTTPStatus.UNAUTHORIZED, explain="Send the metrics token as a bearer token")
+        operators = self.server.operators
+        if not (operators.is_open or operators.includes(self)):
+            advice = "Send the metrics token" if operators.token else "Give the audit CQS_METRICS_TOKEN, and send that"
+            return self.send_error(HTTPStatus.UNAUTHORIZED, explain=f"{advice} as a bearer token")
         if (route := _ROUTES.get(self.path.partition("?")[0])) is None:
             return self.send_error(HTTPStatus.NOT_FOUND, explain=f"Ask for {' or '.join(_ROUTES)}")
         name, content_type = route

@@ -6,6 +6,8 @@ import subprocess
 
 import pytest
 
+from cqs.cli.doctor.running_server import ask_readiness
+from cqs.util.disclosure import UNAVAILABLE
 from tests.compat.server import Server
 from tests.support.needs import absent, needs
 from tests.support.waiting import wait_until
@@ -18,8 +20,10 @@ STRANGER = {"X-Forwarded-For": "192.0.2.7"}
 def test_only_operators_learn_the_path_of_a_store_that_is_gone(tmp_path, token, status):
     with Server(tmp_path, {"metrics_token": token}) as server:
         (tmp_path / "data/messages.db").unlink()
-        wait_until(lambda: "messages.db" in server.request("GET", "/ready").text)
         bearer = {"Authorization": f"Bearer {token}"}
+        wait_until(lambda: "messages.db" in server.request("GET", "/ready", headers=bearer).text)
+        assert ("messages.db" in server.request("GET", "/ready").text) == (not token)
+        assert "messages.db" in ask_readiness(server.endpoint, token=token)["reason"]
 
         for path in (
             "/ready",
@@ -70,3 +74,17 @@ def test_on_loopback_prometheus_needs_no_token_and_the_user_of_a_proxy_does(tmp_
         statuses = [subprocess.check_output(command, user=user, timeout=60) for user in ("prometheus", "nobody")]
 
     assert statuses == [b"200", b"401"]
+
+
+@needs("curl")
+@pytest.mark.parametrize("path", ["/ready", "/accepting"])
+def test_a_local_user_who_may_not_read_the_metrics_learns_no_path(tmp_path, path):
+    if os.geteuid() != 0:
+        absent("needs to act as other users", "be root")
+    with Server(tmp_path, {"auth": "signed"}) as server:
+        (tmp_path / "data/messages.db").unlink()
+        wait_until(lambda: "messages.db" in server.request("GET", path).text)
+        told = subprocess.check_output(["curl", "-s", "--noproxy", "*", server.endpoint + path], user="nobody")
+        server.kill()
+
+    assert json.loads(told)["reason"] == UNAVAILABLE

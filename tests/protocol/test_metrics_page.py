@@ -16,6 +16,7 @@ from cqs.service.pools import tenants
 from cqs.service.send import send_batch
 from cqs.telemetry.metrics import declarations as d
 from cqs.telemetry.metrics.node import Build, NodeMetrics
+from cqs.util.operators import Operators
 from tests.protocol.measured import measured
 from tests.protocol.world import make_world
 from tests.support.engine import ACCOUNT, make_bench
@@ -289,7 +290,7 @@ async def test_refusals_name_no_versions() -> None:
 async def test_with_a_token_only_its_bearer_may_read_them(path: bytes) -> None:
     world = await make_world()
     given = (b"", b"Bearer", b"Bearer toke", b"Bearer \xff", b"Basic token", b"Bearer token", b"bearer  token")
-    async with world.listening(mounts=build_metrics_apps(world.bench.engine, Origins(), "token")) as door:
+    async with world.listening(mounts=build_metrics_apps(world.bench.engine, Origins(), Operators("token"))) as door:
         request = b"GET %s HTTP/1.1\r\nHost: 127.0.0.1\r\nAuthorization: %s\r\n\r\n"
         statuses = [(await door.exchange(request % (path, one))).status for one in given]
 
@@ -310,7 +311,8 @@ async def test_with_a_token_only_its_bearer_may_read_them(path: bytes) -> None:
 )
 async def test_without_a_token_a_server_that_checks_keys_shows_them_only_to_its_local_users(path, uid, head, status):
     world = await make_world()
-    async with world.listening(mounts=build_metrics_apps(world.bench.engine, Origins(), "", {uid})) as door:
+    mounts = build_metrics_apps(world.bench.engine, Origins(), Operators("", {uid}))
+    async with world.listening(mounts=mounts) as door:
         answer = await door.exchange(b"GET %s HTTP/1.1\r\n%s\r\n\r\n" % (path, head))
 
     assert (answer.status, b"metrics_token" in answer.body and b"Bearer TOKEN" in answer.body) == (

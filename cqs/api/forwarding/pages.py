@@ -1,6 +1,6 @@
 """Forwards requests for the console and for SNS's signing certificate from a pair's standby to the active server."""
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 
 import msgspec
 from aiohttp import hdrs, web
@@ -19,20 +19,20 @@ why."""
 
 
 def build_forwarding_app(
-    relay: Relay | None, limits: HttpLimits, show_refusal: Callable[[web.Request], web.Response]
+    relay: Relay | None, limits: HttpLimits, show_refusal: Callable[[web.Request], Awaitable[web.Response]]
 ) -> web.Application:
     """Builds an application that forwards every request of its mount to the active server. `show_refusal` answers while
     no server is found, or there is no relay."""
 
     async def serve(request: web.Request) -> web.StreamResponse:
         if relay is None or (exchange := find_exchange(request)) is None:
-            return show_refusal(request)
+            return await show_refusal(request)
         body = open_body(request, limits)
         try:
             whole = msgspec.structs.replace(exchange.request, body=await body.read())
             reply = await relay.pass_on(whole, 0, outlasts_client=True, hold_s_max=HOLD_S)
         except NotServing:
-            return show_refusal(request)
+            return await show_refusal(request)
         except (HttpError, ServiceUnavailable) as error:
             return web.Response(status=to_wire_error(error).status, text=str(error))
         finally:

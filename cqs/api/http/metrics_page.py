@@ -5,18 +5,12 @@ second one waits for the first and then gets its own result. On a node with seve
 collects from the others: /metrics labels each worker's samples, while a bean of /jmx covers the whole node, with its
 counts summed.
 
-Both pages name the accounts and queues of everybody:
-
-    the server                  who may read them
-    has a token                 the token's bearer
-    has none, checks keys       a program on this machine that one of `local_uids` runs
-    has none, and is open       whoever may call the API
-
-A proxy or a tunnel on this machine comes from loopback too, and need not say what it is. Hence the check of the user.
+Both pages name the accounts and queues of everybody, so only operators may read them (`cqs.util.operators`). An open
+server without a token also shows them to whoever may call its API, but without the details of problems.
 """
 
 import asyncio
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from functools import partial
 
 import msgspec
@@ -44,8 +38,7 @@ from cqs.telemetry.metrics.jmx import (
 )
 from cqs.telemetry.metrics.timeseries import QUEUE_PEAKS, QUEUE_SUMS, Ring
 from cqs.telemetry.metrics.workers import Share, build_share, gathered, queue_key, together
-from cqs.util.disclosure import has_token, may_see_details
-from cqs.util.socket_owner import find_peer_uid
+from cqs.util.operators import Operators
 
 _NO_TRAFFIC = Ring(QUEUE_SUMS, QUEUE_PEAKS).recent(0)
 _METRICS, _PUBLIC_METRICS, _SHARE = "metrics", "public-metrics", "share"
@@ -55,15 +48,14 @@ _decode = msgspec.msgpack.decode
 
 
 def build_metrics_apps(
-    engine: Engine, origins: Origins, token: str = "", local_uids: Collection[int] | None = None
+    engine: Engine, origins: Origins, operators: Operators | None = None
 ) -> dict[str, web.Application]:
-    """Returns the applications by path prefix, for `HttpServer`. `local_uids` is None for an open server. Web pages
-    that may not call the API may not read these either."""
-    pages = _Pages(engine, token)
-    if token:
-        checks = [_check_token(token)]
-    else:
-        checks = [_check_origins(origins), *([] if local_uids is None else [_check_local_user(local_uids)])]
+    """Returns the applications by path prefix, for `HttpServer`. The default `operators` are an open server's. Web
+    pages that may not call the API may not read these either."""
+    operators = operators or Operators()
+    pages = _Pages(engine, operators)
+    checks = [] if operators.token else [_check_origins(origins)]
+    checks += [] if operators.is_open else [_check_operator(operators)]
     mounts: dict[str, web.Application] = {}
     for path, handler in (("/metrics", pages.metrics), ("/jmx", pages.jmx)):
         mounts[path] = web.Application(middlewares=checks)
@@ -72,8 +64,8 @@ def build_metrics_apps(
 
 
 class _Pages:
-    def __init__(self, engine: Engine, token: str) -> None:
-        self._token = token
+    def __init__(self, engine: Engine, operators: Operators) -> None:
+        self._operators = operators
         self._engine = engine
         self._lock = asyncio.Lock()
         engine.workers.answer(_METRICS, partial(self._own, is_public=False))
@@ -83,7 +75,7 @@ class _Pages:
 
     async def metrics(self, request: web.Request) -> web.Response:
         accept = request.headers.get(hdrs.ACCEPT, "")
-        is_public = not may_see_details(request, self._token)
+        is_public = self._operators.is_open and not await self._operators.recognize(request)
         body, content_type = await self._scrape(accept, is_public)
         workers = self._engine.workers
         if workers.name:
@@ -175,31 +167,14 @@ def _check_origins(origins: Origins) -> Middleware:
     return check
 
 
-def _check_token(token: str) -> Middleware:
+def _check_operator(operators: Operators) -> Middleware:
     @web.middleware
     async def check(request: web.Request, handler: Handler) -> web.StreamResponse:
-        if not has_token(request, token):
+        if await operators.recognize(request):
+            return await handler(request)
+        if operators.token:
             raise _refuse("Send the setting metrics_token")
-        return await handler(request)
-
-    return check
-
-
-def _check_local_user(uids: Collection[int]) -> Middleware:
-    lock = asyncio.Lock()  # A flood of requests takes only one thread.
-
-    async def find_uid(request: web.Request) -> int | None:
-        peer, own = request.get_extra_info("peername"), request.get_extra_info("sockname")
-        if not (peer and own and may_see_details(request)):
-            return None
-        async with lock:
-            return await asyncio.to_thread(find_peer_uid, peer[:2], own[:2])
-
-    @web.middleware
-    async def check(request: web.Request, handler: Handler) -> web.StreamResponse:
-        if await find_uid(request) not in uids:
-            raise _refuse("This server checks keys. Give it the setting metrics_token, and send that")
-        return await handler(request)
+        raise _refuse("This server checks keys. Give it the setting metrics_token, and send that")
 
     return check
 

@@ -4,6 +4,7 @@ server can say that it is ready before it has loaded that."""
 import asyncio
 import json
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from typing import NamedTuple, cast
 
 from cqs.api.errors import HttpError
@@ -13,8 +14,10 @@ from cqs.api.http.responses import ReplyWriter, announce_close
 from cqs.api.http.site import Site
 from cqs.api.protocol import other_services
 from cqs.api.request import Reply, Request, index_headers
-from cqs.util.disclosure import redact_refusal
+from cqs.util.disclosure import HttpRequest, redact_refusal
 
+RECOGNIZE_S_MAX = 0.5
+"""How long a probe waits to learn who is asking. The threads that find that out may all be waiting for a hung disk."""
 _HEALTH_PATHS = frozenset({"/health", "/healthz"})
 _READY_PATHS = frozenset({"/ready", "/readyz"})
 _ACCEPTING_PATH = "/accepting"
@@ -29,6 +32,15 @@ class Answer(NamedTuple):
 
     status: int
     state: dict[str, object]
+
+
+async def answer_request(site: Site, path: str, request: HttpRequest) -> Answer:
+    """Answers a request for one of PROBE_PATHS. It finds out who is asking only if there are details to hide."""
+    public, whole = (answer_probe(site, path, is_operator=one) for one in (False, True))
+    with suppress(TimeoutError):
+        if whole != public and await asyncio.wait_for(site.operators.recognize(request), RECOGNIZE_S_MAX):
+            return whole
+    return public
 
 
 def answer_probe(site: Site, path: str, *, is_operator: bool) -> Answer:

@@ -26,12 +26,11 @@ from cqs.api.http.connection import report_undelivered
 from cqs.api.http.exchange import Exchange, find_exchange
 from cqs.api.http.limits import METHODS, HttpLimits, find_violation
 from cqs.api.http.memory_budget import MemoryBudget
-from cqs.api.http.probes import PROBE_PATHS, answer_probe
+from cqs.api.http.probes import PROBE_PATHS, answer_request
 from cqs.api.http.responses import ReplyWriter, announce_close
 from cqs.api.http.site import Site
 from cqs.api.protocol import other_services
 from cqs.api.request import SLICE_BYTES, Reply, Request, index_headers
-from cqs.util.disclosure import may_see_details
 
 _TO_ROOT = {"/": "", "/admin": "", "/admin/": "../"}
 """Where people look for the console, and the way from there to the root. Relative, as a proxy may add a prefix."""
@@ -105,7 +104,7 @@ class Router:
         path = request.raw_path.partition("?")[0]
         response: web.StreamResponse
         if path in PROBE_PATHS and "Action" not in request.query:
-            status, state = answer_probe(self.site, path, is_operator=may_see_details(request, self.site.metrics_token))
+            status, state = await answer_request(self.site, path, request)
             response = web.json_response(state, status=status)
         elif self.site.front and request.method == "GET" and request.raw_path in _TO_ROOT and _is_from_browser(request):
             response = web.Response(status=302, headers={hdrs.LOCATION: _TO_ROOT[path] + self.site.front})

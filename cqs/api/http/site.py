@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from cqs.api.dispatch import Dispatcher
 from cqs.api.request import STANDBY, Reply
+from cqs.util.operators import Operators
 
 if TYPE_CHECKING:
     from aiohttp import web
@@ -35,8 +36,8 @@ class Site:
     """Lists the problems despite which the server still serves calls."""
     public_troubles: Callable[[], Sequence[str]] = tuple
     """Lists those problems without the details that only operators may see (`cqs.util.disclosure`)."""
-    metrics_token: str = field(default="", repr=False)
-    """The bearer token with which a health probe gets those details."""
+    operators: Operators = field(default_factory=Operators)
+    """Who gets those details from a health probe."""
     build_mounts: Callable[[], Awaitable[Mounts]] = _build_no_mounts
     """Builds the mounted applications. It is called once, after aiohttp has been imported."""
     is_ready_before_loading: bool = False

@@ -22,19 +22,22 @@ ANSWER_S_MAX = 5.0
 
 
 def build_unverified_context() -> ssl.SSLContext:
-    """Returns a TLS context that takes any certificate. Only for requests that carry no secret."""
+    """Returns a TLS context that takes any certificate. Only for requests that carry no secret, or that stay on this
+    machine."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     return context
 
 
-def ask_readiness(url: str, *, is_local: bool = True) -> dict[str, Any] | None:
+def ask_readiness(url: str, *, is_local: bool = True, token: str = "") -> dict[str, Any] | None:
     """Returns the JSON of /ready, or None unless a CQS server answers at the address. A local one is called by a local
-    name, or it would give no details."""
+    name, and with its metrics `token`, or it would give no details."""
     trusting = build_unverified_context()
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=trusting))
     with suppress(OSError, ValueError, http.client.HTTPException):
         request = urllib.request.Request(url + "/ready", headers={"Host": "localhost"} if is_local else {})
+        if token:
+            request.add_unredirected_header("Authorization", f"Bearer {token}")
         try:
             answer = opener.open(request, timeout=ANSWER_S_MAX)
         except urllib.error.HTTPError as refusal:

@@ -67,7 +67,8 @@ def check_port(config: Config) -> tuple[list[Finding], bool]:
         for opened in sockets.open_sockets(listening, is_checked=config.security.auth != "open"):
             opened.close()
     except CqsError as refused:
-        state = ask_readiness(sockets.local_url(listening)) if isinstance(refused, CannotStart) else None
+        token = config.monitoring.metrics_token
+        state = ask_readiness(sockets.local_url(listening), token=token) if isinstance(refused, CannotStart) else None
         return ([_to_finding(refused)], False) if state is None else (_assess_readiness(part, state), True)
     if not listening.port:
         return [], False

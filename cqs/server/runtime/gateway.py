@@ -55,7 +55,7 @@ from cqs.telemetry.metrics.declarations import (
 )
 from cqs.util.aio import cancel_all
 from cqs.util.clock import SystemClock
-from cqs.util.disclosure import SEE_LOG, Refusal, may_see_details, redact_refusal
+from cqs.util.disclosure import SEE_LOG, Refusal, redact_refusal
 from cqs.util.failures import find_failures
 from cqs.util.loops import Loop
 
@@ -101,13 +101,14 @@ class Gateway:
             engine.metrics.watch(CERTIFICATE_EXPIRY, lambda: certificate.expires_s)
         credentials = identities.build_empty_credentials(clock)
         list_troubles = partial(standby.list_failing_work, find_failures(), self._election)
+        self._operators = wiring.find_operators(config)
         site = Site(
             wiring.build_dispatcher(engine, credentials, config, successor=self, is_standby=True),
             why_not_ready=self.refuse,
             why_not_accepting=self.explain_not_accepting,
             troubles=list_troubles,
             public_troubles=lambda: [f"Problem with: background work. {SEE_LOG}"] if list_troubles() else [],
-            metrics_token=config.monitoring.metrics_token,
+            operators=self._operators,
             build_mounts=self._build_mounts,
             facts={"auth": config.security.auth, "role": "standby"},
             front=wiring.console_url(config, "").removeprefix("/"),
@@ -229,14 +230,14 @@ class Gateway:
     def _find_local(self) -> Dispatch | None:
         return self._dispatcher.dispatch if self._dispatcher is not None and self._is_serving() else None
 
-    def _show_refusal(self, request: web.Request) -> web.Response:
+    async def _show_refusal(self, request: web.Request) -> web.Response:
         """Builds the page that a standby shows in place of the console. Nobody can log in here, so it has details for
         those who get them from /ready."""
         urls = [one.url for one in self._election.servers if one.is_active and not one.is_me]
         links = [wiring.console_url(self._config, url) for url in urls if url.startswith(("http://", "https://"))]
         text = "".join(f'<p><a href="{html.escape(link)}">Open its console</a></p>' for link in links if link)
         reason = f"{self.refuse()} {self.peers.explain_cut_off()}".rstrip()
-        if not may_see_details(request, self._config.monitoring.metrics_token):
+        if not await self._operators.recognize(request):
             reason, text = redact_refusal(reason), ""
         name, value = map(bytes.decode, STANDBY)
         response = web.Response(

@@ -1,10 +1,7 @@
 """Builds the web applications that are served beside the API, by path prefix: metrics, the console, and the certificate
 of topics."""
 
-import os
-import pwd
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 
 from aiohttp import web
 
@@ -22,22 +19,9 @@ from cqs.service.engine import Engine
 
 
 def build_metrics_mounts(engine: Engine, config: Config) -> dict[str, web.Application]:
-    wanted = config.monitoring
-    if not wanted.is_metrics:
+    if not config.monitoring.is_metrics:
         return {}
-    local_uids = None if config.security.auth == "open" else _find_scraper_uids()
-    return build_metrics_apps(engine, wiring.build_origins(config), wanted.metrics_token, local_uids)
-
-
-def _find_scraper_uids() -> set[int]:
-    """Returns the users of this machine who need no token for the metrics: the server's own, who can read its data
-    anyway, and that of Prometheus' packages. A pod has none, since its sidecars often share the server's user."""
-    if "KUBERNETES_SERVICE_HOST" in os.environ:
-        return set()
-    uids = {os.geteuid()}
-    with suppress(KeyError):
-        uids.add(pwd.getpwnam("prometheus").pw_uid)
-    return uids
+    return build_metrics_apps(engine, wiring.build_origins(config), wiring.find_operators(config))
 
 
 async def build_mounts(

@@ -90,6 +90,7 @@ from cqs.telemetry.metrics.timed import timed
 from cqs.util.allowed_hosts import LOCALHOST, AllowedHosts
 from cqs.util.clock import Clock, SystemClock
 from cqs.util.extras import format_install_command
+from cqs.util.operators import Operators, build_operators
 
 if TYPE_CHECKING:
     from cqs.server.runtime.webhook_client import WebhookClient
@@ -355,6 +356,10 @@ def build_webhook_client(config: Config) -> WebhookClient:
 
 def _combine(listeners: list[EventListener], journal: Journal | None) -> EventListener:
     return listeners[0] if len(listeners) == 1 else CompositeListener(*listeners, intent_log=journal)
+
+
+def find_operators(config: Config) -> Operators:
+    return build_operators(config.monitoring.metrics_token, is_open=config.security.auth == Mode.OPEN)
 
 
 def build_origins(config: Config) -> Origins:

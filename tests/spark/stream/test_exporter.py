@@ -1,5 +1,6 @@
 """The streaming audit's port."""
 
+import os
 import socket
 from contextlib import closing
 from http.client import HTTPConnection
@@ -65,3 +66,19 @@ def test_the_token_of_the_servers_is_required(tmp_path: Path, monkeypatch: pytes
     (tmp_path / "token").write_text("\n")
     with pytest.raises(JobError, match="is empty"):
         serve_figures(str(tmp_path), HOST, 0).__enter__()
+
+
+@pytest.mark.parametrize("path", ["/metrics", "/figures.json"])
+@pytest.mark.parametrize(("auth", "status"), [("", 401), ("signed", 401), ("open", 200)])
+def test_without_a_token_strangers_are_refused_unless_the_servers_are_open(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, path: str, auth: str, status: int
+) -> None:
+    monkeypatch.setenv("CQS_AUTH", auth)
+    (tmp_path / FIGURES).write_text("payroll")
+    with serve_figures(str(tmp_path), HOST, 0) as port:
+        assert get(port, path)[0] == 200
+        assert get(port, path, Host="audit.example.com")[0] == get(port, path, Via="proxy")[0] == status
+    another_uid = os.geteuid() + 1
+    monkeypatch.setattr(os, "geteuid", lambda: another_uid)
+    with serve_figures(str(tmp_path), HOST, 0) as port:
+        assert get(port, path)[0] == status

@@ -48,9 +48,12 @@ would generate another token than the one that the pods have read.
 {{- end }}
 {{- end }}
 
+{{- define "cqs.isOpen" }}
+{{- if regexMatch `(?i)^\W*open\W*$` (.Values.settings.auth | default "open") }}true{{ end }}
+{{- end }}
+
 {{/* Not if the servers check no keys, or get a token in some other way. */}}
 {{- define "cqs.needsToken" }}
-{{- $isOpen := regexMatch `(?i)^\W*open\W*$` (.Values.settings.auth | default "open") }}
 {{- $isGiven := or .Values.settings.metrics_token_file (contains `"CQS_METRICS_TOKEN` (toJson .Values.env)) }}
-{{- if not (or $isOpen $isGiven) }}true{{ end }}
+{{- if not (or (include "cqs.isOpen" .) $isGiven) }}true{{ end }}
 {{- end }}

@@ -66,6 +66,8 @@ spec:
           {{- $variables := .Values.env }}
           {{- if $token }}
           {{- $variables = append $variables (dict "name" "CQS_METRICS_TOKEN_FILE" "value" (print "/etc/cqs/" $token.key)) }}
+          {{- else if and (include "cqs.isOpen" .) (not (contains `"CQS_AUTH"` (toJson $variables))) }}
+          {{- $variables = append $variables (dict "name" "CQS_AUTH" "value" "open") }}
           {{- end }}
           env: {{ toJson $variables }}
           {{- with $audit.secretName }}
