@@ -42,13 +42,15 @@ _log = structlog.get_logger("cqs.api")
 async def create_queue(context: Context, request: CreateQueueRequest) -> CreateQueueResult:
     key = QueueName(context.caller.account, request.queue_name)
     changes = _parse_changes(context, _select_known(context, request))
+    tags = request.tags or {}
     if context.caller.policy:
         planned = await context.engine.coherence.registry_sync.read_current(key) or context.plan_queue(key)
         context.authorize(context.action, planned)
+        if tags:
+            context.authorize("TagQueue", planned)
         await _authorize_changes(context, planned, changes)
     if changes.get("is_sse_managed") and context.access.mode is not Mode.OPEN:
         await _authorize_encrypting(context, key)
-    tags = request.tags or {}
     await authorize_archive(context.engine, key, tags, context.authorize)
     queue = await queues.create(context.engine, key, changes, tags, context.read_region())
     return CreateQueueResult(queue_url=context.queue_url(queue))

@@ -15,9 +15,10 @@ async def tag_queue(context: Context, request: TagQueueRequest) -> None:
     queue = await context.queue(request.queue_url)
     if not request.tags:
         raise MissingParameter.named("Tags")
-    authorize_tags(context, queue, request.tags)
-    await authorize_archive(context.engine, queue.key, request.tags, context.authorize)
-    await tags.tag(context.engine, queue, request.tags)
+    given = await _drop_unchanged_settings(context, queue, request.tags)
+    authorize_tags(context, queue, given)
+    await authorize_archive(context.engine, queue.key, given, context.authorize)
+    await tags.tag(context.engine, queue, given)
 
 
 async def untag_queue(context: Context, request: UntagQueueRequest) -> None:
@@ -30,6 +31,15 @@ async def untag_queue(context: Context, request: UntagQueueRequest) -> None:
 
 async def list_queue_tags(context: Context, request: ListQueueTagsRequest) -> ListQueueTagsResult:
     return ListQueueTagsResult(tags=(await context.queue(request.queue_url)).tags)
+
+
+async def _drop_unchanged_settings(context: Context, queue: Queue, given: dict[str, str]) -> dict[str, str]:
+    """Returns the tags without the `cqs:` tags that the queue has already. So a program that may create a queue with
+    its tags may also repeat them at each start."""
+    if not any(key.startswith(PREFIX) for key in given):
+        return given
+    stored = (await context.engine.coherence.registry_sync.reread(queue)).tags
+    return {key: value for key, value in given.items() if not key.startswith(PREFIX) or stored.get(key) != value}
 
 
 def authorize_tags(context: Context, queue: Queue, keys: Iterable[str]) -> None:

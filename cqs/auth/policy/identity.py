@@ -31,7 +31,7 @@ policies."""
 SHORT_FORMS = {
     "send": "Send to these queues.",
     "receive": "Receive and delete messages of these queues.",
-    "create": "Create these queues.",
+    "create": "Create and tag these queues.",
     "publish": "Publish to these topics.",
     "work": "Run `cqs work` on these pools.",
 }
@@ -176,10 +176,18 @@ def _split_account_condition(raw: parser.Json) -> tuple[parser.Json, bool | None
     return (raw if is_own is None else {**raw, "Condition": others}), is_own
 
 
+def _add_tagging(raw: parser.Json) -> parser.Json:
+    """Adds TagQueue to the statement that the short form `create` makes. It is not in the stored text, on which all
+    versions must agree."""
+    actions = _list_actions("sqs", "create") + _list_actions("sqs", "find") if raw.get("Sid") == "Create" else []
+    is_short_form = actions and raw.get("Effect") == "Allow" and raw.get("Action") == actions
+    return {**raw, "Action": [*actions, "sqs:TagQueue"]} if is_short_form else raw
+
+
 def _parse_statement(raw: parser.Json) -> Statement:
     if "Principal" in raw or "NotPrincipal" in raw:
         raise ValueError("a user's policy has no Principal")
-    raw, is_own_account = _split_account_condition(raw)
+    raw, is_own_account = _split_account_condition(_add_tagging(raw))
     if "${" in json.dumps(raw):
         raise ValueError("policy variables are not supported; write the value itself")
     actions, resources = (parser.list_texts(parser.get_member(raw, name), name) for name in ("Action", "Resource"))

@@ -23,6 +23,8 @@ async def create_topic(context: Context, request: shapes.CreateTopicInput) -> sh
     if context.caller.policy:
         arn = existing.arn if existing else context.build_arn("sns", key.name)
         authorize_identity(context.caller, context.action, arn)
+        if request.tags:
+            authorize_identity(context.caller, "TagResource", arn)
         if existing is None:
             authorize_policy(context.caller, arn, "", attributes.get("Policy", ""))
     tags = _parse_tags(request.tags)
