@@ -3,7 +3,6 @@
 The server does this itself, so it holds however the pool was made, and whatever its worker's key may do.
 """
 
-import re
 from contextlib import suppress
 
 import structlog
@@ -15,6 +14,7 @@ from cqs.model.pool import name_dead_letter_queue
 from cqs.model.queue import DEAD_LETTER, EXPIRED_TAG, Queue, QueueName, Redrive
 from cqs.service import queue_rules, queues
 from cqs.service.engine import Engine
+from cqs.service.inheritance import inherit_policy
 from cqs.service.queue_update import edit
 
 _log = structlog.get_logger("cqs.queues")
@@ -53,11 +53,10 @@ async def _find_or_create(engine: Engine, pool: Queue) -> Queue | None:
     """Returns the queue NAME-dead. A new one keeps messages for 14 days, and guards them as the pool does: it has the
     same encryption and access policy."""
     key, settings = QueueName(pool.account, name_dead_letter_queue(pool.name)), pool.settings
-    own_arn = rf'(:sqs:[^":]*:[^":]*:){re.escape(pool.name)}"'
     changes: dict[str, object] = {
         "retention_ms": RETENTION_S_MAX * 1_000,
         "kms_key_id": settings.kms_key_id,
-        "policy": re.sub(own_arn, rf'\g<1>{key.name}"', settings.policy),
+        "policy": inherit_policy(settings.policy, pool.name, key.name),
     }
     if settings.is_sse_asked:
         changes["is_sse_managed"] = True

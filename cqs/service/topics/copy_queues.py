@@ -12,10 +12,12 @@ from cqs.service.queue_update import edit
 RETENTION_MS = limits.RETENTION_S_MAX * 1_000
 
 
-async def find_or_create(engine: Engine, topic: Topic, key: QueueName, tags: dict[str, str]) -> Queue:
-    """Returns the queue of this name, which is created at its first use. It has the topic's KMS key, and so is
-    encrypted if the topic asks for that. One of an earlier release gets the tags that it lacks. Raises as
-    `queues.create`."""
+async def find_or_create(
+    engine: Engine, topic: Topic, key: QueueName, tags: dict[str, str], subscriber: Queue | None = None
+) -> Queue:
+    """Returns the queue of this name, which is created at its first use. It is encrypted if the topic or the subscribed
+    queue asks for that, and stays so if that queue is deleted. One of an earlier release gets the tags that it lacks.
+    Raises as `queues.create`."""
     queue = engine.registry.get(key)
     if queue is None:
         async with engine.topics.locks[key]:
@@ -25,4 +27,6 @@ async def find_or_create(engine: Engine, topic: Topic, key: QueueName, tags: dic
         queue = await edit(engine, queue, lambda current: replace(current, tags=tags | current.tags))
     if queue.settings.kms_key_id != topic.kms_key_id:
         queue = await queues.change_settings(engine, queue, {"kms_key_id": topic.kms_key_id})
+    if subscriber and subscriber.settings.asks_for_encryption and not queue.settings.asks_for_encryption:
+        queue = await queues.change_settings(engine, queue, {"is_sse_managed": True})
     return queue

@@ -62,7 +62,8 @@ async def find_or_create(engine: Engine, topic: Topic, subscription: Subscriptio
     """Returns the queue for a subscription's kept copies, which is created at its first use. Raises as
     `queues.create`."""
     tags = {SUBSCRIBER_TAG: ":".join(subscription.endpoint.split(":")[-2:])} if subscription.is_queue else {}
-    return await copy_queues.find_or_create(engine, topic, name_queue(topic, subscription), tags)
+    subscriber = engine.registry.of_arn(subscription.endpoint) if subscription.is_queue else None
+    return await copy_queues.find_or_create(engine, topic, name_queue(topic, subscription), tags, subscriber)
 
 
 async def keep(

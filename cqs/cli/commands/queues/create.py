@@ -1,7 +1,7 @@
 """`cqs create`: creates a queue."""
 
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 
 import click
@@ -16,6 +16,7 @@ from cqs.client.optional import optional_calls
 from cqs.model.limits import QUEUE_NAME, REDRIVE_COUNT_DEFAULT, REDRIVE_COUNT_MAX, REDRIVE_COUNT_MIN
 from cqs.model.queue import is_fifo_url, name_of_url
 from cqs.service.dead_letter_retention import RETENTION_S
+from cqs.service.inheritance import inherit_attributes
 
 
 @server_command
@@ -31,7 +32,8 @@ from cqs.service.dead_letter_retention import RETENTION_S
 @click.option(
     "--dead-letter",
     metavar="QUEUE",
-    help="Dead-letter queue. If it does not exist, it is created with a retention period of 14 days.",
+    help="Dead-letter queue. If it does not exist, it is created with a retention period of 14 days, and with the "
+    "policy and the encryption of NAME.",
 )
 @click.option(
     "--max-receives",
@@ -64,7 +66,8 @@ def command(
             raise click.UsageError("--dead-letter sets the RedrivePolicy; give only one of them")
         if dead_letter == name or _of_type(dead_letter) != _of_type(name):
             raise click.UsageError("--dead-letter must name another queue of the same type: both .fifo, or neither")
-        arn = client.queue_arn(ensure_dead_letter_queue(client, dead_letter))
+        read_inherited = partial(_read_inherited, client, name, attributes, dead_letter)
+        arn = client.queue_arn(ensure_dead_letter_queue(client, dead_letter, read_inherited))
         policy = {"deadLetterTargetArn": arn, "maxReceiveCount": max_receives or REDRIVE_COUNT_DEFAULT}
         attributes["RedrivePolicy"] = json.dumps(policy)
     elif max_receives is not None:
@@ -111,16 +114,23 @@ def _of_type(name: str) -> dict[str, str]:
     return {"FifoQueue": "true"} if is_fifo_url(name) else {}
 
 
-def ensure_dead_letter_queue(client: Client, queue: str) -> str:
-    """Returns the URL of a dead-letter queue. A missing one is created with the longest retention, and an existing one
-    keeps its own. One that is given by URL or ARN must exist."""
+def ensure_dead_letter_queue(client: Client, queue: str, read_inherited: Callable[[], dict[str, str]]) -> str:
+    """Returns the URL of a dead-letter queue. A missing one is created with the longest retention and the attributes
+    from `read_inherited`, and an existing one keeps its own. One that is given by URL or ARN must exist."""
     if not QUEUE_NAME.fullmatch(queue):
         return client.queue_url(queue)
-    create = partial(client.call, "CreateQueue", QueueName=queue)
+    if url := client.find_queue(queue):
+        return url
+    attributes = _of_type(queue) | {"MessageRetentionPeriod": str(RETENTION_S)} | read_inherited()
     try:
-        answer = create(Attributes=_of_type(queue) | {"MessageRetentionPeriod": str(RETENTION_S)})
+        return str(client.call("CreateQueue", QueueName=queue, Attributes=attributes)["QueueUrl"])
     except CallFailed as error:
         if not error.code.startswith(("QueueAlreadyExists", "QueueNameExists")):
             raise
-        answer = create(Attributes=_of_type(queue) or None)
-    return str(answer["QueueUrl"])
+        return client.queue_url(queue)
+
+
+def _read_inherited(client: Client, name: str, given: Mapping[str, str], heir: str) -> dict[str, str]:
+    """Returns what `heir` inherits from a queue that is to get these attributes. The queue may exist already."""
+    stored = client.get_queue_attributes(url) if (url := client.find_queue(name)) else {}
+    return inherit_attributes(stored or given, name, heir)

@@ -3,6 +3,7 @@
 import json
 from collections.abc import Sequence
 from contextlib import suppress
+from functools import partial
 
 import click
 import msgspec
@@ -22,6 +23,7 @@ from cqs.client.optional import optional_calls
 from cqs.config.topics import FILTER_SCOPES
 from cqs.errors import SUBSCRIPTION_EXISTS
 from cqs.model.topic import SQS, WEBHOOK_PROTOCOLS, is_masked, mask_password, redact_url
+from cqs.service.inheritance import inherit_attributes
 from cqs.service.permissions import add_topic_statement
 from cqs.service.pools.rules import infer_type
 from cqs.service.topics import portability
@@ -126,7 +128,8 @@ def delete(session: Session, topic: str, is_sure: bool) -> None:
 @click.option(
     "--dead-letter",
     metavar="QUEUE",
-    help="Queue for messages that SUBSCRIBER refuses. If missing, it is created with a retention period of 14 days.",
+    help="Queue for messages that SUBSCRIBER refuses. If missing, it is created with a retention period of 14 days, "
+    "the policy of the subscribed queue, and the encryption of that queue or the topic.",
 )
 @click.option(
     "--delivery-policy",
@@ -192,7 +195,8 @@ def subscribe(
             raise click.UsageError("--filter is empty; without the option, the queue gets every message")
     arn, endpoint = find_topic(client, topic), client.queue_arn(subscriber) if protocol == SQS else subscriber
     if dead_letter is not None:
-        dead = client.queue_arn(ensure_dead_letter_queue(client, dead_letter))
+        read_inherited = partial(_read_inherited, client, arn, endpoint if protocol == SQS else "", dead_letter)
+        dead = client.queue_arn(ensure_dead_letter_queue(client, dead_letter, read_inherited))
         attributes["RedrivePolicy"] = json.dumps({"deadLetterTargetArn": dead})
     try:
         answer = client.call_sns(
@@ -297,6 +301,15 @@ command = AliasedGroup(
     "matches.\n\nTOPIC is a name or an ARN. SUBSCRIBER is a queue, a webhook's URL, an e-mail address, or a "
     "subscription's ARN.",
 )
+
+
+def _read_inherited(client: Client, topic_arn: str, queue_arn: str, heir: str) -> dict[str, str]:
+    """Returns what a subscription's new dead-letter queue inherits: the policy and encryption of the subscribed queue,
+    if there is one, and the topic's encryption."""
+    attributes = client.get_queue_attributes(client.queue_url(queue_arn)) if queue_arn else {}
+    if key_id := client.call_sns("GetTopicAttributes", TopicArn=topic_arn)["Attributes"].get("KmsMasterKeyId"):
+        attributes |= {"KmsMasterKeyId": key_id, "SqsManagedSseEnabled": "false"}
+    return inherit_attributes(attributes, queue_arn.rpartition(":")[2], heir)
 
 
 def _allow_topic(client: Client, queue: str, topic_arn: str) -> None:
