@@ -1,19 +1,20 @@
 """Purges or deletes queues after a typed confirmation. A failure for one queue is reported and does not stop the
 others."""
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 
 from cqs.errors import CqsError, QueueDoesNotExist
 from cqs.model.queue import Queue, QueueName
 from cqs.service import queues
+from cqs.service.archive_rules import order_for_deletion
 from cqs.service.engine import Engine
 from cqs.telemetry.changes.notes import Change, note
 from cqs.util.aio import run_concurrently
 
 from ..context import ActionResult, RequestContext
 from ..forms.parse import BadInput, Form
-from ..queries.removal import find_unpurgeable, join_names
+from ..queries.removal import find_undeletable, find_unpurgeable, join_names
 from ..render.formats import counted
 from ..responses import find_return_path
 from ..views.confirm import QUEUES_MAX, phrase
@@ -53,7 +54,7 @@ async def _each(context: RequestContext, form: Form, verb: str, permission: str,
     async def one(name: str) -> None:
         await do(engine, context.queue_named(QueueName(account, name), permission))
 
-    log_items = await _all(verb, {name: context.find_arn(QueueName(account, name)) for name in names}, one)
+    log_items = await _all(context, verb, account, names, one)
     if all(line.error for line in log_items):
         raise _refuse(verb, log_items)
     return ActionResult(_summarize(verb, log_items), path, log_items=log_items)
@@ -63,8 +64,8 @@ def _schedule(
     context: RequestContext, account: str, verb: str, chosen: Sequence[Queue], permission: str, do: Do, path: str
 ) -> ActionResult:
     """Schedules the purge or deletion for after the undo delay. It uses the user's permissions at that time, and spares
-    new queues of the same names. A purge that would fail then is refused now. Raises BadInput if all are."""
-    past, errors = _PAST[verb], find_unpurgeable(context, chosen) if verb == "purge" else {}
+    new queues of the same names. What would fail then is refused now. Raises BadInput if all are."""
+    past, errors = _PAST[verb], (find_unpurgeable if verb == "purge" else find_undeletable)(context, chosen)
     refused = [Change(queue.arn, f"not {past}", errors[queue.name]) for queue in chosen if queue.name in errors]
     accepted = {queue.name: queue for queue in chosen if queue.name not in errors}
     if not accepted:
@@ -79,7 +80,7 @@ def _schedule(
                 raise QueueDoesNotExist
             await do(context.console.engine, queue)
 
-        return await _all(verb, {name: queue.arn for name, queue in accepted.items()}, one)
+        return await _all(context, verb, account, list(accepted), one)
 
     names, about = list(accepted), [Change(queue.arn) for queue in accepted.values()]
     uids = tuple(queue.uid for queue in accepted.values()) if verb == "purge" else ()
@@ -91,17 +92,26 @@ def _schedule(
     return ActionResult(text + _list_failures(verb, refused), path, log_items=[*log_items, *refused])
 
 
-async def _all(verb: str, arns: Mapping[str, str], one: Callable[[str], Awaitable[None]]) -> list[Change]:
-    """Runs `one` for each queue's name concurrently, and returns each outcome as a line for the change log."""
+async def _all(
+    context: RequestContext, verb: str, account: str, names: Sequence[str], one: Callable[[str], Awaitable[None]]
+) -> list[Change]:
+    """Runs `one` for the queues' names concurrently, but for an archive only after the queues that use it. Returns each
+    outcome as a line for the change log."""
+    arns = {name: context.find_arn(QueueName(account, name)) for name in names}
+    found = {name: queue for name in names if (queue := context.console.engine.registry.get(QueueName(account, name)))}
+    rounds = [[queue.name for queue in each] for each in order_for_deletion(list(found.values()))]
+    lines: dict[str, Change] = {}
 
-    async def attempt(name: str) -> Change:
+    async def attempt(name: str) -> None:
         try:
             await one(name)
+            lines[name] = Change(arns[name], _PAST[verb])
         except CqsError as error:
-            return Change(arns[name], f"not {_PAST[verb]}", str(error))
-        return Change(arns[name], _PAST[verb])
+            lines[name] = Change(arns[name], f"not {_PAST[verb]}", str(error))
 
-    return await run_concurrently([partial(attempt, name) for name in arns], CONCURRENCY_MAX)
+    for each in ([name for name in names if name not in found], *rounds):
+        await run_concurrently([partial(attempt, name) for name in each], CONCURRENCY_MAX)
+    return [lines[name] for name in names]
 
 
 def _refuse(verb: str, log_items: Sequence[Change]) -> BadInput:

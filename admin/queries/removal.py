@@ -2,11 +2,13 @@
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from itertools import chain
 
 from cqs.errors import CqsError, PurgeQueueInProgress
 from cqs.model.limits import PURGE_WAIT_MS
 from cqs.model.queue import Queue, QueueName, name_of_arn
 from cqs.service import queues
+from cqs.service.archive_rules import describe_use, order_for_deletion
 from cqs.service.topics import topics
 
 from ..context import RequestContext
@@ -32,9 +34,19 @@ def find_unpurgeable(context: RequestContext, chosen: Sequence[Queue]) -> dict[s
     return refused
 
 
+def find_undeletable(context: RequestContext, chosen: Sequence[Queue]) -> dict[str, str]:
+    """Returns why queues can't be deleted, by their names: each is the archive of a queue that stays."""
+    registry, going, refused = context.console.engine.registry, {queue.uid for queue in chosen}, {}
+    for queue in chain.from_iterable(order_for_deletion(chosen)):
+        if source := next((one for one in registry.list_archive_sources(queue) if one.uid not in going), None):
+            refused[queue.name] = describe_use(queue, source)
+            going.discard(queue.uid)
+    return refused
+
+
 async def list_uses(context: RequestContext, chosen: Sequence[Queue]) -> list[str]:
     """Returns a sentence for each way in which the queues are used by topics, or by queues that are not among them."""
-    uses = list(_list_queue_uses(context, chosen))
+    uses = [*find_undeletable(context, chosen).values(), *_list_queue_uses(context, chosen)]
     subscribed: dict[QueueName | None, dict[str, None]] = {}
     dead_lettering: dict[QueueName | None, dict[str, None]] = {}
     with suppress(CqsError):
@@ -59,11 +71,6 @@ def _list_queue_uses(context: RequestContext, chosen: Sequence[Queue]) -> Iterat
             yield (
                 f"{queue.name} is the dead-letter queue of {join_names(names, 'queue')}. Without it, messages that "
                 "keep failing there are delivered again until they expire."
-            )
-        if names := [one.name for one in registry.list_archive_sources(queue) if one.uid not in going]:
-            yield (
-                f"{queue.name} is the archive of {join_names(names, 'queue')}. Without it, messages that are deleted "
-                "there are not kept."
             )
 
 

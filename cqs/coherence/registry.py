@@ -205,17 +205,17 @@ class Registry:
         letters does not count, since those need attention."""
         return key in self._archive_sources and key not in self._sources
 
-    def list_broken_archives(self, account: str) -> list[Queue]:
-        """Returns queues of the account whose archive does not exist."""
+    def list_broken_archives(self, account: str | None = None) -> list[Queue]:
+        """Returns the queues, of this account or of all, whose archive does not exist."""
         return self._list_broken(self._archive_sources, account)
 
     def list_broken_redrives(self, account: str) -> list[Queue]:
         """Returns queues of the account whose dead-letter queue does not exist."""
         return self._list_broken(self._sources, account)
 
-    def _list_broken(self, index: Mapping[QueueName, list[str]], account: str) -> list[Queue]:
-        gone = [names for key, names in index.items() if key.account == account and not self.has(key)]
-        return [self._by_account[account][name] for names in gone for name in names]
+    def _list_broken(self, index: Mapping[QueueName, list[str]], account: str | None) -> list[Queue]:
+        gone = [key for key in index if account in (None, key.account) and not self.has(key)]
+        return [self._by_account[key.account][name] for key in gone for name in index[key]]
 
     def _forget_shards(self, queue: Queue) -> None:
         if queue.layout is not None:

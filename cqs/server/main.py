@@ -59,7 +59,7 @@ from cqs.server.runtime.signals import Shutdown
 from cqs.server.runtime.sockets import open_sockets
 from cqs.server.runtime.supervisor import Supervisor, Worker, check_workers
 from cqs.server.runtime.tls import Certificate, load_certificate
-from cqs.service import revisibility
+from cqs.service import archive_rules, revisibility
 from cqs.service.access_check import read_engine
 from cqs.service.datacenters import identities, reconciliation
 from cqs.service.engine import Engine
@@ -505,6 +505,7 @@ async def _serve_store(process: _Process, backend: Backend, pair: _Pair | None =
         readiness.sources["journal upload"] = lambda: process.uploader.trouble if process.uploader else ""
         readiness.sources["certificate"] = lambda: certificate.trouble if certificate else ""
         readiness.sources["configuration"] = lambda: _NOT_APPLIED + refused[0] if refused else ""
+        readiness.sources["archives"] = partial(archive_rules.describe_missing, engine)
         secrets = SecretsCheck(engine)
         readiness.sources["sealed secrets"] = lambda: secrets.trouble
         keys = KeyWatch(loaded, auth.accounts.key_ring)

@@ -1,8 +1,8 @@
-"""Says which queue may be another's archive, and who may choose it."""
+"""Says which queue may be another's archive, who may choose it, and when it may be deleted."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 
-from cqs.errors import InvalidParameterValue
+from cqs.errors import InvalidParameterValue, UnsupportedOperation
 from cqs.model.options.table import ARCHIVE, DELIVERY
 from cqs.model.queue import Queue, QueueName
 from cqs.service.engine import Engine
@@ -47,6 +47,47 @@ async def check_archive(engine: Engine, queue: Queue) -> None:
             raise _invalid(key, f"{queue.name} is the archive of {archive.name}, so the archives would form a cycle.")
         seen.add(further)
         archive = engine.registry.get(further)
+
+
+async def check_unused(engine: Engine, archive: Queue) -> None:
+    """Checks that no queue has this one as its archive, so that it may be deleted. A queue that is given the archive at
+    this very moment can be missed. Raises UnsupportedOperation, StoreUnavailable."""
+    for known in engine.registry.list_archive_sources(archive):
+        source = await engine.coherence.registry_sync.read_current(known.key)  # Another node may just have deleted it.
+        if source is not None and source.archive_key == archive.key:
+            raise UnsupportedOperation(describe_use(archive, source))
+
+
+def describe_use(archive: Queue, source: Queue) -> str:
+    """Says why the archive can't be deleted."""
+    return (
+        f"{archive.name} is the archive of {source.name}. "
+        f"First remove the tag {ARCHIVE.name} from {source.name}, or delete that queue."
+    )
+
+
+def order_for_deletion(queues: Sequence[Queue]) -> list[list[Queue]]:
+    """Returns the queues in rounds, in which each archive comes after those of the queues that use it."""
+    rounds, left = [], list(queues)
+    while left:
+        used = {queue.archive_key for queue in left}
+        free = [queue for queue in left if queue.key not in used]
+        rounds.append(free or left)
+        left = [queue for queue in left if queue.key in used] if free else []
+    return rounds
+
+
+def describe_missing(engine: Engine) -> str:
+    """Returns a sentence about a queue whose archive does not exist, or "" if there is none. Release 0.10.0 could
+    delete an archive in use, and so can a data centre that is cut off."""
+    broken = engine.registry.list_broken_archives()
+    if not broken:
+        return ""
+    queue = broken[0]
+    return (
+        f"The archive of {queue.name} in account {queue.account} does not exist, so its deleted messages are not kept. "
+        f"Create the archive, or remove the tag {ARCHIVE.name}."
+    )
 
 
 def _invalid(archive: QueueName, reason: str) -> InvalidParameterValue:

@@ -58,7 +58,7 @@ from cqs.model.options.table import BY_FIELD
 from cqs.model.queue import GENERATION_BITS, Queue, QueueName, Settings, name_of_arn
 from cqs.model.sharding.shard import shard_of
 from cqs.model.topic import KEPT_ACCOUNT
-from cqs.service import queue_rules, queue_update, revisibility
+from cqs.service import archive_rules, queue_rules, queue_update, revisibility
 from cqs.service.encryption import report_settings, with_encryption
 from cqs.service.engine import Engine
 from cqs.service.queue_update import check_version, drop, edit, reporting_in_doubt
@@ -92,6 +92,8 @@ async def create(
     created = await _create_ready(engine, queue)
     with after_a_write(f"{key.name} was created, but other nodes may not know of it yet."):
         await engine.coherence.registry_sync.retire_deleted(created, dropped_ms)
+    if created.archive_key and await engine.coherence.registry_sync.has_peers():
+        await engine.coherence.registry_sync.wait_until_synced()  # Or another node could still delete the archive.
     log_unused_tags(engine, created, tags)
     return created if created.uid == queue.uid else await _adopt(engine, created, changes)
 
@@ -145,7 +147,9 @@ async def put_back(engine: Engine, before: Queue, version: int) -> Queue:
 
 async def delete(engine: Engine, queue: Queue) -> None:
     """Deletes the queue and all its messages permanently; waiting receives end. What is sent later to a new queue of
-    its name is kept. Raises QueueDoesNotExist if it is already gone, StoreUnavailable, OutcomeUnknown."""
+    its name is kept. Raises UnsupportedOperation if it is another queue's archive, QueueDoesNotExist if it is already
+    gone, StoreUnavailable, OutcomeUnknown."""
+    await archive_rules.check_unused(engine, queue)
     with reporting_in_doubt(engine, engine.registry.get_newest(queue)):
         was_there = await drop(engine, queue)
         gone = engine.registry.get_newest(queue)

@@ -39,7 +39,9 @@ def remove_queues(endpoints: Sequence[str], run: str) -> list[str]:
     "name: reason", with "run-*" for queues that could not be listed."""
     try:
         with closing(Client(endpoints, read_access(), ANSWER_S_MAX)) as client:
-            return _delete_all(client, _list_queues(client, f"{run}-"))
+            urls = _list_queues(client, f"{run}-")
+            archives_last = sorted(urls, key=lambda name: name.startswith(f"{run}-a"))  # One in use can't be deleted.
+            return _delete_all(client, {name: urls[name] for name in archives_last})
     except (CallFailed, EndpointFailed) as error:
         return [f"{run}-*: {get_reason(error)}"]
 

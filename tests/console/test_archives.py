@@ -1,5 +1,6 @@
 """The console links a queue with its archive, raises no alarm for an archive, and checks who sets one."""
 
+import asyncio
 import json
 
 import pytest
@@ -10,11 +11,12 @@ from cqs.cli.doctor.catalog_checks import check_queues
 from cqs.model.identity import Role
 from cqs.model.queue import QueueName
 from cqs.node import statistics
-from cqs.service import queues
 from tests.console.desk import make_desk
 from tests.console.forms import read_fields
 from tests.console.notices import list_notices
+from tests.support.archives import lose_archive
 from tests.support.engine import ACCOUNT, make_bench
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.slow
 ORDERS, KEPT = f"/q/{ACCOUNT}/orders", f"/q/{ACCOUNT}/kept"
@@ -43,7 +45,7 @@ async def test_an_archive_is_linked_and_quiet_and_its_loss_is_told(desk):
     assert "Archive kept" in (await desk.get(ORDERS)).words
     assert "Archive of orders" in (await desk.get(KEPT)).words
 
-    await queues.delete(bench.engine, kept)
+    await lose_archive(bench, kept)
     for path in ("/", ORDERS):
         assert "orders: its archive kept is gone" in (await desk.get(path)).words
     assert "its archive kept does not exist" in str(list(check_queues(list(bench.engine.registry))))
@@ -75,4 +77,26 @@ async def test_no_form_sets_an_archive_to_which_the_user_may_not_send():
         assert "sqs:sendmessage" in seen.words.lower()
     assert not any(queue.flow for queue in bench.engine.registry)
     assert not bench.engine.registry.has(QueueName(ACCOUNT, "new"))
+    await desk.client.close()
+
+
+@pytest.mark.parametrize("wait_ms", [0, 10_000])
+async def test_archives_are_deleted_only_with_the_queues_that_use_them(wait_ms):
+    bench = await make_bench()
+    desk = await make_desk(
+        bench=bench, pending_changes=PendingChanges(bench.clock, wait_ms, lambda _: asyncio.sleep(0))
+    )
+    await bench.create("a")
+    await bench.create("b", {"cqs:archive": "a"})
+    await bench.create("c", {"cqs:archive": "b"})
+    bench.slow()
+
+    async def delete(*names):
+        seen = await desk.post("/queues/delete", {"chosen": list(names), "typed": f"delete {len(names)} queues"})
+        return seen.words
+
+    refused = await delete("a", "b")
+    assert "a is the archive of b." in refused and "b is the archive of c." in refused
+    await delete("a", "b", "c")
+    await until(lambda: not len(bench.engine.registry))
     await desk.client.close()

@@ -39,3 +39,9 @@ async def list_bodies(bench, queue):
     """Returns the stored bodies in the order of delivery."""
     stored = await bench.stored(queue)
     return [one.body for one in sorted(stored, key=lambda one: (queue.settings.is_fifo * one.sequence, one.address))]
+
+
+async def lose_archive(bench, archive):
+    """Deletes an archive that is in use, as release 0.10.0 could."""
+    await bench.store.drop(archive, bench.clock.now_ms())
+    await bench.engine.coherence.registry_sync.forget(archive)

@@ -48,3 +48,13 @@ def test_a_selection_goes_back_to_its_queue_with_its_groups(sqs, server, new_que
     )
     assert not is_fifo or [body for body in bodies(back) if body[0] == "a"] == ["a red 1", "a red 2", "a red 3"]
     assert [counts(sqs, url) for url in (billing, other, kept)] == [(0, 0, 0), (0, 0, 0), (6, 0, 0)]
+
+
+def test_an_archive_in_use_is_not_deleted(sqs, new_queue):
+    kept, url = new_queue(), new_queue()
+    sqs.tag_queue(QueueUrl=url, Tags={"cqs:archive": kept.rpartition("/")[2]})
+
+    with pytest.raises(sqs.exceptions.UnsupportedOperation, match=f"archive of {url.rpartition('/')[2]}"):
+        sqs.delete_queue(QueueUrl=kept)
+    sqs.delete_queue(QueueUrl=url)
+    sqs.delete_queue(QueueUrl=kept)

@@ -7,6 +7,7 @@ from cqs.events import Definition
 from cqs.model.flow import Backoff
 from spark_jobs.common.errors import BadWorkload
 from spark_jobs.replay.driver import prepare
+from spark_jobs.replay.endpoint import remove_queues
 from spark_jobs.replay.generated import generate_calls, plan_workload
 from spark_jobs.replay.plan import Plan, QueuePlan, Replay
 from spark_jobs.replay.protocol import Access
@@ -51,6 +52,7 @@ def test_recorded_controls_are_scaled_and_the_archive_is_the_runs_own(server, sp
             kept = {"cqs:concurrency": "4", "cqs:max-messages": "1000", "cqs:archive": archive}
             assert client.call("ListQueueTags", QueueUrl=queue.url)["Tags"] == kept | scaled
             assert client.find_queue(archive) and bool(queue.backoff) == bool(speed)
+        assert (remove_queues([server.url], run), client.list_queues(f"{run}-")) == ([], [])
 
 
 @pytest.mark.slow

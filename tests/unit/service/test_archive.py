@@ -17,11 +17,12 @@ from cqs.errors import (
 from cqs.model.message import Attribute
 from cqs.model.queue import QueueName
 from cqs.server.runtime.declared_queues import declare
-from cqs.service import by_id, queues, tags
+from cqs.service import archive_rules, by_id, queues, tags
 from cqs.service.delete import delete, delete_all, delete_batch, find_part
 from cqs.service.pools import leases
 from cqs.service.receive import ReceiveRequest, receive
 from cqs.service.send import MessageInput, send_batch
+from tests.support.archives import lose_archive
 from tests.support.cluster import Town
 from tests.support.engine import ACCOUNT, make_bench
 
@@ -188,7 +189,8 @@ async def test_a_delete_does_not_wait_for_a_hung_store(monkeypatch):
 async def test_a_missing_archive_stops_no_delete_and_is_logged_once():
     bench = await make_bench()
     orders, kept = await make_pair(bench)
-    await queues.delete(bench.engine, kept)
+    await lose_archive(bench, kept)
+    assert "archive of orders" in archive_rules.describe_missing(bench.engine)
     await bench.send(orders, "one", "two")
 
     with capture_logs() as logs:
@@ -198,6 +200,35 @@ async def test_a_missing_archive_stops_no_delete_and_is_logged_once():
     kept = await bench.create("kept")
     await delete_batch(bench.engine, orders, await hold(bench, orders, "three"))
     assert await list_stored(bench, kept) == ["three"]
+    assert not archive_rules.describe_missing(bench.engine)
+
+
+async def test_an_archive_can_be_deleted_only_when_no_queue_uses_it():
+    bench = await make_bench()
+    orders, kept = await make_pair(bench)
+    other = await bench.create("other", {TAG: "kept"})
+
+    with pytest.raises(UnsupportedOperation, match="kept is the archive of orders"):
+        await queues.delete(bench.engine, kept)
+    await delete_batch(bench.engine, orders, await hold(bench, orders, "one"))
+    assert await list_stored(bench, kept) == ["one"]
+    await tags.untag(bench.engine, orders, [TAG])
+    with pytest.raises(UnsupportedOperation, match="kept is the archive of other"):
+        await queues.delete(bench.engine, kept)
+    await queues.delete(bench.engine, other)
+    await queues.delete(bench.engine, kept)
+
+
+async def test_another_node_knows_at_once_whether_an_archive_is_in_use():
+    town = Town()
+    a, b = await town.node("a"), await town.node("b")
+    kept = await a.create("kept", known_to=[b])
+
+    orders = await town.wait_for(a.create("orders", {TAG: "kept"}))
+    with pytest.raises(UnsupportedOperation, match="archive of orders"):
+        await queues.delete(b.engine, kept)
+    await queues.delete(a.engine, orders)
+    await queues.delete(b.engine, kept)
 
 
 @pytest.mark.parametrize("name", ["orders", "kept"])
