@@ -39,6 +39,7 @@ async def act(context: RequestContext, form: Form) -> ActionResult | web.StreamR
             new = {key: value for key, value in wanted.items() if queue.tags.get(key) != value}
             tags.check_new_tags(engine, queue.name, new)
             tags.check_tags(queue.name, wanted)
+            tags.check_effect(engine, queue.name, queue.tags, wanted)
             await authorize_archive(engine, queue.key, new, context.authorize)
             if gone or new:  # A tag that this queue can't have must be refused before the settings are saved.
                 await queue_update.derive(engine, queue, replace(queue, settings=settings, tags=wanted))

@@ -117,15 +117,6 @@ def read_file(path: Path) -> Declared:
     return read(text, f"users_file: {path}")
 
 
-def read_change_time(path: Path) -> int:
-    """Returns the time when the file, or the link to it, last changed on this machine, in ms; 0 if it can't be found.
-    Unlike the time of modification, that is new for a backup that was moved back."""
-    try:
-        return max(path.stat().st_ctime_ns, path.lstat().st_ctime_ns) // 1_000_000
-    except OSError:
-        return 0
-
-
 def read(text: bytes, origin: str) -> Declared:
     """Parses the text of such a file. Raises ConfigError."""
     try:

@@ -6,6 +6,7 @@ secret may also be read from a file (`CQS_X_FILE`, `--x-file`, `x_file`), so tha
 """
 
 import difflib
+import os
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
@@ -21,6 +22,7 @@ from cqs.config.topics import DeclaredTopic, read_topics
 from cqs.config.unused_flags import describe_unused_flags
 from cqs.errors import ConfigError, UnreadableText
 from cqs.model.options.tag_names import describe_unused_tags
+from cqs.util.files import read_change_time
 from cqs.util.text import read_text
 
 _PREFIX = "CQS_"
@@ -56,6 +58,8 @@ class Loaded[S: Schema]:
     topics: tuple[DeclaredTopic, ...] = ()
     files: dict[str, Path] = field(default_factory=dict)
     """The regular files from which secrets were read, by the setting's name."""
+    changed_ms: int = 0
+    """When the configuration file last changed on this machine, or 0 without a file."""
 
 
 def load(flags: Mapping[str, object], environ: Mapping[str, str], file: str | None = None) -> Loaded[Config]:
@@ -68,7 +72,7 @@ def load(flags: Mapping[str, object], environ: Mapping[str, str], file: str | No
     behaviour = loaded.config.behaviour
     in_file = {queue.name for queue in loaded.queues if queue.account == behaviour.account}
     names = [name for name in dict.fromkeys(behaviour.queues) if name not in in_file]
-    listed = [DeclaredQueue(name, loaded.origins["queues"], behaviour.account) for name in names]
+    listed = [DeclaredQueue(name, loaded.origins["queues"], behaviour.account, is_in_file=False) for name in names]
     warnings = (*loaded.warnings, *describe_unused_flags(loaded.config, loaded.origins))
     return replace(loaded, queues=(*listed, *loaded.queues), warnings=warnings)
 
@@ -88,6 +92,9 @@ def load_schema[S: Schema](
         asked.add(name)
         return _read(known[name], outside[name]) if name in outside else known[name].default
 
+    changed_ms = (
+        read_change_time(Path(os.path.expanduser(path))) if path else 0
+    )  # First, or a replaced file would pass for newer.
     table, deviations = read_file(path, environ, get_setting) if path else ({}, [])
     warnings += [f"config: file {path}: {text}" for text in deviations]
     queue_tables, topic_tables = table.pop("queue", []), table.pop("topic", [])
@@ -118,7 +125,7 @@ def load_schema[S: Schema](
         unused = describe_unused_tags(queue.name, queue.tags, is_strict=chosen.get("strict", False))
         warnings += [f"config: file {path}: queue {queue.name}: {text}" for text in unused]
     files = {name: one.file for name, one in given.items() if one.file}
-    return Loaded(schema(**built), origins, queues, tuple(warnings), topics, files)
+    return Loaded(schema(**built), origins, queues, tuple(warnings), topics, files, changed_ms)
 
 
 def _check_testing(given: Mapping[str, Given], known: Mapping[str, Setting]) -> None:

@@ -13,6 +13,11 @@ A queue has the same attributes as in Amazon SQS. The names that begin with `cqs
 [extensions](extensions.md). These tags have no effect on a server that runs with `--strict`. `cqs set` shows and
 changes both attributes and tags.
 
+A strict server, or a release that did not know a tag, stores it as a plain tag. When a server that is not strict starts
+on that data, the tag takes effect. If it can't, the server logs why, and renames it from `cqs:NAME` to
+`cqs-unused:NAME`. A server that checks keys also renames such a `cqs:archive`, unless its configuration file has the
+tag, because nobody has checked the permissions of whoever set it.
+
 The column "queues" says which queues an option applies to. A [pool](../guides/pools.md) is a standard queue whose
 tenants take turns. A zone is a message group of a pool, and its tenant is the group id up to the first `/`. A
 [shard](../guides/shards.md) is a part of a queue. Only `cqs:rate` takes fractions.

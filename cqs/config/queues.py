@@ -62,6 +62,8 @@ class DeclaredQueue:
     tags: Mapping[str, str] = field(default_factory=dict)
     dead_letter: str = ""
     receive_count_max: int = REDRIVE_COUNT_DEFAULT
+    is_in_file: bool = True
+    """False for a queue that the setting `queues` only names."""
 
 
 def read_queues(

@@ -130,9 +130,18 @@ attributes = { ContentBasedDeduplication = true }
 account = "111122223333"
 ```
 
-The server creates these queues at startup. If a queue already exists, the server applies the given attributes and tags
-to it. Removing a queue from the file does not delete the queue. The setting `queues` also creates queues, but its FIFO
-queues have no content-based deduplication.
+The server creates these queues at startup. The setting `queues` also creates queues, but its FIFO queues have no
+content-based deduplication.
+
+To a queue that exists, a start applies only the attributes and tags that you have added or edited in the file since
+they were last applied. What you change with `cqs set`, the console or an SDK therefore stays, and the server logs each
+difference from the file when it starts.
+
+- Removing a line or a whole queue from the file changes nothing on the server.
+- When the file declares an existing queue for the first time, all of its values are applied, except a shorter
+  retention period, which would delete messages. Set that with `cqs set`.
+- If servers share a database, a file that is older than the one that last changed an entry is not applied to that
+  entry. To apply it anyway, `touch` the file and restart the server.
 
 If an entry can't be applied, the server does not start. The exception is a refused entry that involves an account other
 than the server's own. The server skips that entry, and reports itself as degraded until its next start.
@@ -160,8 +169,9 @@ url = "https://hooks.example.org/events"
 delivery_policy = { healthyRetryPolicy = { numRetries = 10 } }
 ```
 
-The server creates these topics and subscriptions at startup. Removing an entry from the file changes nothing on the
-server. With `auth = "enforced"`, a subscribed queue needs a `Policy` that lets the topic send to the queue.
+The server creates these topics and subscriptions at startup if they are missing. To those that exist, it applies only
+your edits of the file, [as for queues](#queues-declared-in-the-file). With `auth = "enforced"`, a subscribed queue
+needs a `Policy` that lets the topic send to the queue.
 
 A declared [webhook](../guides/webhooks.md) is confirmed at once, without a request to its receiver. If you
 change the password in the webhook's URL, the new password replaces the old one.

@@ -10,6 +10,10 @@ An unreachable store is logged once per outage. The node keeps its state meanwhi
 node that stands by, because a node with another cache serves, only tries to join again (`cqs.cluster.exclusion`).
 """
 
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import replace
+
 import structlog
 
 from cqs.cluster.membership import HEARTBEAT_MS
@@ -17,6 +21,7 @@ from cqs.errors import CqsError
 from cqs.node import bootstrap
 from cqs.service.engine import Engine
 from cqs.service.moves import tasks as move_tasks
+from cqs.util.aio import cancel_all
 from cqs.util.failures import report_failure
 from cqs.util.loops import Loop, Sleep
 
@@ -25,7 +30,7 @@ _log = structlog.get_logger("cqs.heartbeat")
 
 
 def build_loops(engine: Engine) -> list[Loop]:
-    """Returns both loops."""
+    """Returns both loops, the heartbeat first."""
     turns, clock, period_s = _Turns(engine), engine.clock, HEARTBEAT_MS / 1_000
     return [
         Loop("heartbeat", "Other nodes may take this node for dead.", turns.beat, period_s, clock, first_s=0),
@@ -39,6 +44,17 @@ def build_loops(engine: Engine) -> list[Loop]:
             is_urgent=True,
         ),
     ]
+
+
+@asynccontextmanager
+async def keep_beating(engine: Engine) -> AsyncIterator[None]:
+    """Sends heartbeats within the block, for long work before the node's loops begin. Without them, the node would lose
+    its lease, and its changes would be refused."""
+    tasks = [] if engine.cluster.is_standalone else [replace(build_loops(engine)[0], first_s=None).start()]
+    try:
+        yield
+    finally:
+        await cancel_all(tasks)
 
 
 class _Turns:

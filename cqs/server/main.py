@@ -49,6 +49,7 @@ from cqs.server.runtime import (
     standby,
     wiring,
 )
+from cqs.server.runtime.applied_file import AppliedFile
 from cqs.server.runtime.banner import Banner, announce
 from cqs.server.runtime.disabled_routes import explain_disabled
 from cqs.server.runtime.identities import AuthServices, build_configured_cipher, load_identities
@@ -491,7 +492,7 @@ async def _serve_store(process: _Process, backend: Backend, pair: _Pair | None =
         if pair is not None:
             pair.gateway.follow(engine)
         refused = pair.refused if pair else []
-        is_interrupted = await stop.interrupts(_fill(engine, loaded, pair, refused))
+        is_interrupted = await stop.interrupts(_fill(engine, loaded, pair, refused, is_shared=backend.is_shared))
         store_title = "the store" if backend.is_local else backend.title
         readiness = Readiness(
             backend.check_health, cache, engine.cluster.membership, journal, engine.coherence.expiry, store_title
@@ -673,15 +674,19 @@ def _reload(certificate: Certificate | None) -> None:
         certificate.try_reload()
 
 
-async def _fill(engine: Engine, loaded: Loaded[Config], pair: _Pair | None, refused: list[str]) -> None:
+async def _fill(
+    engine: Engine, loaded: Loaded[Config], pair: _Pair | None, refused: list[str], *, is_shared: bool
+) -> None:
     """Fills the cache from the store, and applies the queues and topics that the configuration declares."""
     await bootstrap.start(engine)
+    file = AppliedFile(loaded.changed_ms if is_shared else 0)
     if pair is None:
-        await _declare(engine, loaded, refused)
+        async with heartbeat.keep_beating(engine):
+            await _declare(engine, loaded, file, refused)
     elif not pair.is_declared:
         refused.clear()
         try:
-            await _declare(engine, loaded, refused)
+            await _declare(engine, loaded, file, refused)
         except ConfigError as error:
             if pair.is_starting:
                 raise
@@ -689,10 +694,11 @@ async def _fill(engine: Engine, loaded: Loaded[Config], pair: _Pair | None, refu
         pair.is_declared = True
 
 
-async def _declare(engine: Engine, loaded: Loaded[Config], refused: list[str]) -> None:
+async def _declare(engine: Engine, loaded: Loaded[Config], file: AppliedFile, refused: list[str]) -> None:
     home = loaded.config.behaviour.account
     record = partial(engine.change_log.record, Actor(who="configuration", account=home, via=Via.CONFIG), "ApplyConfig")
-    refused += await record(declared_queues.declare(engine, loaded.queues, home, loaded.topics))
-    warnings = await record(declared_topics.declare(engine, loaded.topics, home, refused))
-    for warning in (*refused, *warnings, *declared_queues.describe_early_expiries(engine.registry)):
+    refused += await record(declared_queues.declare(engine, loaded.queues, home, loaded.topics, file))
+    warnings = await record(declared_topics.declare(engine, loaded.topics, home, refused, file))
+    warnings += await record(declared_queues.settle_tags(engine, loaded))
+    for warning in (*refused, *file.warnings, *warnings, *declared_queues.describe_early_expiries(engine.registry)):
         _log.warning("check_settings", reason=warning)

@@ -62,7 +62,7 @@ from cqs.service import archive_rules, queue_rules, queue_update, revisibility
 from cqs.service.encryption import report_settings, with_encryption
 from cqs.service.engine import Engine
 from cqs.service.queue_update import check_version, drop, edit, reporting_in_doubt
-from cqs.service.tags import check_new_tags, log_unused_tags
+from cqs.service.tags import check_effect, check_new_tags, log_unused_tags
 
 GENERATION_MAX = (1 << GENERATION_BITS) - 1
 
@@ -81,6 +81,7 @@ async def create(
     existing = await engine.coherence.registry_sync.read_current(key)
     if existing is not None:
         return await _adopt(engine, existing, changes)
+    check_effect(engine, key.name, {}, tags)
     settings = msgspec.structs.replace(Settings(), **implied)
     queue_rules.check_throughput(settings)
     region = client_region if client_region and not engine.tuning.is_region_fixed else engine.tuning.region

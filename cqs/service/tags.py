@@ -9,7 +9,7 @@ import structlog
 from cqs.errors import InvalidParameterValue
 from cqs.model import limits
 from cqs.model.options.table import AUTOSCALER_TAGS, TAGS
-from cqs.model.options.tag_names import describe_unknown_tags, describe_unused_tags
+from cqs.model.options.tag_names import describe_unknown_tags, describe_unused_tags, find_unused_tags
 from cqs.model.queue import Queue
 from cqs.service import flow_update
 from cqs.service.engine import Engine
@@ -50,8 +50,18 @@ def check_own_tags(tags: Mapping[str, str]) -> None:
             option.parse(tags)
 
 
+def check_effect(engine: Engine, queue_name: str, before: Mapping[str, str], after: Mapping[str, str]) -> None:
+    """Raises InvalidParameterValue for a new or changed `cqs:` tag that would have no effect on the queue, unless the
+    server is strict. An invalid value is named first."""
+    for key, reason in ({} if engine.tuning.is_strict else find_unused_tags(queue_name, after)).items():
+        if before.get(key) != after[key]:
+            if key in TAGS:
+                TAGS[key].parse(after)
+            raise _invalid(key, "TagKey", f"T{reason[1:]}{'' if reason.endswith('?') else '.'}")
+
+
 def log_unused_tags(engine: Engine, queue: Queue, tags: Mapping[str, str]) -> None:
-    """Logs which of the given tags are misspelt and, if one is ours, which tags do not fit the queue as it is now."""
+    """Logs which of the given tags resemble ours and, if one is ours, which tags no longer fit the queue."""
     ours = {key: value for key, value in queue.tags.items() if key in TAGS} if TAGS.keys() & tags else {}
     warnings = describe_unknown_tags(tags) + describe_unused_tags(queue.name, ours)
     if warnings and not engine.tuning.is_strict:
@@ -60,12 +70,13 @@ def log_unused_tags(engine: Engine, queue: Queue, tags: Mapping[str, str]) -> No
 
 async def tag(engine: Engine, queue: Queue, tags: dict[str, str]) -> None:
     """Adds tags, replacing those with the same key. All or none. Raises as `check_new_tags` (the limit includes the
-    queue's existing tags), QueueDoesNotExist, StoreUnavailable, OutcomeUnknown."""
+    queue's existing tags), `check_effect`, QueueDoesNotExist, StoreUnavailable, OutcomeUnknown."""
     check_new_tags(engine, queue.name, tags)
 
     def change(current: Queue) -> Queue:
         merged = {**current.tags, **tags}
         check_tags(queue.name, merged)
+        check_effect(engine, queue.name, current.tags, merged)
         return flow_update.apply(engine, msgspec.structs.replace(current, tags=merged), tags)
 
     log_unused_tags(engine, await edit(engine, queue, change), tags)

@@ -1,4 +1,4 @@
-"""Locks files and directories, creates directories durably, and corrects the owners of files.
+"""Locks files and directories, creates directories durably, corrects the owners of files, and tells when one changed.
 
 An fsynced file survives a power failure only if the directory entries that lead to it were fsynced too.
 """
@@ -11,6 +11,15 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from cqs.util import system
+
+
+def read_change_time(path: Path) -> int:
+    """Returns the time when the file, or the link to it, last changed on this machine, in ms; 0 if it can't be found.
+    Unlike the time of modification, that is new for a backup that was moved back."""
+    try:
+        return max(path.stat().st_ctime_ns, path.lstat().st_ctime_ns) // 1_000_000
+    except OSError:
+        return 0
 
 
 def wait_for_lock(fd: int) -> None:

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from cqs.client import CallFailed
 from cqs.model.limits import DELAY_S_MAX, MESSAGE_SIZE_MAX, RETENTION_S_MAX, RETENTION_S_MIN
 from cqs.model.options.table import ARCHIVE
+from cqs.model.options.tag_names import find_unused_tags
 from cqs.util.plural import counted
 from spark_jobs.replay.client import Client
 from spark_jobs.replay.flow import scale_flow
@@ -81,6 +82,8 @@ def _configure(client: Client, plan: Plan, queue: QueuePlan, speed: float) -> li
         for name, rate in recorded.tags.items()
         if name == _RATE and rate.isdecimal()
     }
+    unused = find_unused_tags(queue.name, tags)  # The recorded server may have had them, but a target refuses them.
+    tags = {name: value for name, value in tags.items() if name not in unused}
     if tags and not try_call(client, "TagQueue", QueueUrl=url, Tags=tags):
         refused.append("CQS's tags")
     elif tags and not is_pool and not try_call(client, "PeekMessages", QueueUrl=url):

@@ -100,15 +100,16 @@ async def test_edit_is_stored_and_a_duplicate_is_reported(desk, jobs):
 
 
 async def test_misspelt_tag_is_pointed_out(desk, jobs):
-    await jobs.call("TagQueue", Tags={"cqs:tenant-rates": "1"})
+    await jobs.call("TagQueue", Tags={"cqs.tenant-rate": "1"})
 
     assert "did you mean cqs:tenant-rate?" in (await desk.get(JOBS)).words
 
 
-async def test_tag_that_does_not_fit_is_pointed_out(desk, jobs):
-    await jobs.call("TagQueue", Tags={"cqs:shard-rate": "1"})
+async def test_tag_that_has_ceased_to_fit_is_pointed_out(desk, jobs):
+    await jobs.call("TagQueue", Tags={"cqs:tenant-rate": "1"})
+    await jobs.call("UntagQueue", TagKeys=["cqs:pool"])
 
-    assert "has no effect on a queue with one shard" in (await desk.get(JOBS)).words
+    assert "has no effect on a queue that is no pool" in (await desk.get(JOBS)).words
 
 
 async def test_job_is_found_by_its_id_after_a_retry_and_an_edit(desk, jobs):

@@ -8,6 +8,7 @@ from cqs.model.options.tag_names import PREFIX
 from cqs.model.queue import Queue
 from cqs.service import tags
 from cqs.service.archive_rules import authorize_archive
+from cqs.service.dormant_tags import list_dormant
 from cqs.shapes.tags import ListQueueTagsRequest, ListQueueTagsResult, TagQueueRequest, UntagQueueRequest
 
 
@@ -38,8 +39,9 @@ async def _drop_unchanged_settings(context: Context, queue: Queue, given: dict[s
     its tags may also repeat them at each start."""
     if not any(key.startswith(PREFIX) for key in given):
         return given
-    stored = (await context.engine.coherence.registry_sync.reread(queue)).tags
-    return {key: value for key, value in given.items() if not key.startswith(PREFIX) or stored.get(key) != value}
+    queue = await context.engine.coherence.registry_sync.reread(queue)
+    settings = {key for key in queue.tags if key.startswith(PREFIX)}.difference(list_dormant(queue))
+    return {key: value for key, value in given.items() if key not in settings or queue.tags[key] != value}
 
 
 def authorize_tags(context: Context, queue: Queue, keys: Iterable[str]) -> None:

@@ -150,8 +150,11 @@ async def try_declared(loaded: Loaded[Config], stored: Sequence[Queue], clock: C
     for queue in stored:
         await engine.store.create(queue)
     await bootstrap.start(engine)
-    refused = await declared_queues.declare(engine, loaded.queues, loaded.config.behaviour.account, loaded.topics)
-    ignored = await declared_topics.declare(engine, loaded.topics, loaded.config.behaviour.account, refused)
+    home = loaded.config.behaviour.account
+    refused = await declared_queues.declare(engine, loaded.queues, home, loaded.topics)
+    ignored = await declared_topics.declare(engine, loaded.topics, home, refused)
+    dormant = await declared_queues.settle_tags(engine, loaded)
+    ignored += [f"at the next start: {text}" for text in dormant]
     known = {queue.key for queue, _ in list_early_expiries(stored)}  # `check_queues` reports these.
     early = [str(found) for queue, found in list_early_expiries(engine.registry) if queue.key not in known]
     return [*(f"not applied: {text}" for text in refused), *ignored, *early]

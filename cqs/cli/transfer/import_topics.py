@@ -22,10 +22,11 @@ from cqs.cli.transfer.topic_calls import (
     list_topics,
     read_tags,
 )
+from cqs.cli.transfer.unused_tags import set_aside_unused
 from cqs.client import CallFailed, Client
 from cqs.client.optional import optional_calls
 from cqs.model.identity import ACCOUNT_ID
-from cqs.model.options.tag_names import UNFINISHED
+from cqs.model.options.tag_names import UNFINISHED, list_own_keys
 from cqs.model.topic import SQS, WEBHOOK_PROTOCOLS, is_masked, mask_password, redact_url
 from cqs.util.plural import counted
 
@@ -65,7 +66,8 @@ def create_topics(client: Client, lines: Mapping[int, TopicLine], warn: Notify) 
             if arn := existing.get(line.name):
                 tags = read_tags(client, arn)
             else:
-                tags = mark_unfinished(line.tags, has_more_steps="Policy" in line.attributes)
+                tags = set_aside_unused(line.name, line.tags, list_own_keys(line.tags), warn)
+                tags = mark_unfinished(tags, has_more_steps="Policy" in line.attributes)
                 arn = create_topic(client, line.name, plain, tags)
         topics[line.name] = TopicTarget(number, line, arn, line.name not in existing or UNFINISHED in tags)
     for topic in topics.values():

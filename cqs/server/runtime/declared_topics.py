@@ -1,13 +1,15 @@
-"""Creates the topics and subscriptions that the configuration declares, or updates them to match it, before the server
-accepts requests. What the file does not mention is left alone, so that clients may set it.
+"""Creates the topics and subscriptions that the configuration declares, and applies the file's edits to those that
+exist, before the server accepts requests (`cqs.server.runtime.applied_file`). What clients have set is otherwise left
+alone.
 
 Each step is idempotent and one conditional write, so nodes that start together with the same file make one topic and
 one subscription of each queue or URL, and a start that changes nothing writes nothing.
 """
 
 import json
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Container, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from hashlib import sha256
 
 from msgspec.structs import replace
 
@@ -15,21 +17,29 @@ from cqs.config.topics import DeclaredSubscription, DeclaredTopic
 from cqs.errors import ConfigError, NotFound, SqsError
 from cqs.model.identity import Caller
 from cqs.model.queue import QueueName
-from cqs.model.topic import Topic, TopicName, infer_attributes
+from cqs.model.topic import SQS, Subscription, Topic, TopicName, infer_attributes
+from cqs.server.runtime.applied_file import TAG, AppliedFile, name_values
 from cqs.service.engine import Engine
 from cqs.service.topics import portability, rules, subscriptions, topics
 from cqs.service.webhooks import passwords
 
+_FILTER = {"FilterPolicy", "FilterPolicyScope"}
+"""A filter is applied together with its scope, since it means something else with the other one."""
+
 
 async def declare(
-    engine: Engine, declared: Sequence[DeclaredTopic], home: str = "", refused: list[str] | None = None
+    engine: Engine,
+    declared: Sequence[DeclaredTopic],
+    home: str = "",
+    refused: list[str] | None = None,
+    file: AppliedFile | None = None,
 ) -> list[str]:
     """Creates or updates the declared topics and subscriptions, whose queues must exist. Raises ConfigError, naming the
     topic, the subscription and the reason; for each optional subscription that is refused, returns such a text instead.
     It also returns a warning for each tag or policy that SNS would refuse.
     If an account other than `home`, the server's own, owns the topic or one of its subscriptions, and so may be the
     cause, the text is added to `refused`, if that is given."""
-    warnings = []
+    warnings, file = [], file or AppliedFile()
 
     async def refuse(wanted: DeclaredTopic, error: ConfigError) -> None:
         topic = await topics.find(engine, TopicName(wanted.account, wanted.name))
@@ -42,7 +52,7 @@ async def declare(
     for wanted in declared:
         try:
             with _blaming(f"topic {wanted.name!r}", wanted.origin):
-                topic = await _declare_topic(engine, wanted)
+                topic = await _declare_topic(engine, file, wanted)
         except ConfigError as error:
             await refuse(wanted, error)
             continue
@@ -51,8 +61,10 @@ async def declare(
             warnings += [f"config: topic {wanted.name!r}: ({wanted.origin}) {text}" for text in unportable]
         for subscription in wanted.subscriptions:
             try:
-                with _blaming(f"topic {wanted.name!r}, subscription {subscription.label!r}", wanted.origin):
-                    await _declare_subscription(engine, topic, subscription)
+                place = f"topic {wanted.name!r}, subscription {subscription.label!r}"
+                with _blaming(place, wanted.origin):
+                    kept = await _declare_subscription(engine, file, topic, subscription)
+                file.warn_of_kept(place, wanted.origin, kept)
             except ConfigError as error:
                 if subscription.is_optional:
                     warnings.append(f"config: ignored: {error}")
@@ -61,52 +73,77 @@ async def declare(
     return warnings
 
 
-async def _declare_topic(engine: Engine, wanted: DeclaredTopic) -> Topic:
+async def _declare_topic(engine: Engine, file: AppliedFile, wanted: DeclaredTopic) -> Topic:
     key = TopicName(wanted.account, wanted.name)
-    attributes = {**infer_attributes(key.name), **wanted.attributes}
-    existing = await topics.find(engine, key)
-    if existing is None:
-        return await topics.create(engine, key, attributes, wanted.tags)
-    await topics.tag(engine, existing, wanted.tags)
-    return await topics.set_attributes(engine, existing, attributes)
+    entry = await file.read_entry(
+        engine, f"topic {key.account} {key.name}", name_values(wanted.attributes, wanted.tags)
+    )
+    topic = await topics.find(engine, key)
+    if topic is None:
+        topic = await topics.create(engine, key, {**infer_attributes(key.name), **wanted.attributes}, wanted.tags)
+    else:
+        edited = entry.list_edited(topic.uid)
+        await topics.tag(engine, topic, {name: text for name, text in wanted.tags.items() if TAG + name in edited})
+        topic = await topics.set_attributes(engine, topic, _select(wanted.attributes, edited))
+    await entry.record(topic.uid)
+    kept = _list_differences(topic.attributes, rules.change_topic(topic, wanted.attributes).attributes)
+    kept += [TAG + name for name, text in wanted.tags.items() if topic.tags.get(name) != text]
+    file.warn_of_kept(f"topic {wanted.name!r}", wanted.origin, kept)
+    return topic
 
 
-async def _declare_subscription(engine: Engine, topic: Topic, wanted: DeclaredSubscription) -> None:
+async def _declare_subscription(
+    engine: Engine, file: AppliedFile, topic: Topic, wanted: DeclaredSubscription
+) -> list[str]:
+    """Subscribes or updates a declared subscriber. Returns the names of the attributes that differ from the file's."""
     endpoint, attributes = wanted.url or _find_arn(engine, topic, wanted.queue), dict(wanted.attributes)
     if wanted.dead_letter:
         attributes["RedrivePolicy"] = json.dumps({"deadLetterTargetArn": _find_arn(engine, topic, wanted.dead_letter)})
     elif wanted.dead_letter is not None:
         attributes["RedrivePolicy"] = ""
+    protocol = wanted.url.partition(":")[0] or SQS
+    drafted = subscriptions.draft(engine, topic, Caller(account=topic.account), endpoint, attributes, protocol)
+    subscriber = wanted.queue or sha256(drafted.endpoint.encode()).hexdigest()  # A URL may be a secret.
+    entry = await file.read_entry(engine, f"subscription {topic.account} {topic.name} {subscriber}", attributes)
     if wanted.url:
-        await _declare_webhook(engine, topic, endpoint, attributes)
-        return
-    existing = subscriptions.find_by_queue(topic, endpoint)
-    if existing is None:
-        new = subscriptions.draft(engine, topic, Caller(account=topic.account), endpoint, attributes)
-        await subscriptions.subscribe(engine, topic, new)
+        stored = await _declare_webhook(engine, topic, drafted)
     else:
-        await subscriptions.set_attributes(engine, topic, existing.id, attributes)
+        stored = subscriptions.find_by_queue(topic, endpoint) or await subscriptions.subscribe(engine, topic, drafted)
+    edited = entry.list_edited(stored.id)
+    if changes := _select(attributes, edited | _FILTER if edited & _FILTER else edited):
+        await subscriptions.set_attributes(engine, topic, stored.id, changes)
+    await entry.record(stored.id)
+    unedited = attributes.keys() - changes.keys()
+    return [name for name in _list_differences(stored.attributes, drafted.attributes) if name in unedited]
 
 
-async def _declare_webhook(engine: Engine, topic: Topic, url: str, attributes: Mapping[str, str]) -> None:
-    """Subscribes or updates a declared webhook. A declared webhook needs no confirmation, even if a client has
-    subscribed it. A new password replaces the old one, or the receiver would get each message twice."""
-    drafted = subscriptions.draft(engine, topic, Caller(account=topic.account), url, attributes, url.partition(":")[0])
+async def _declare_webhook(engine: Engine, topic: Topic, drafted: Subscription) -> Subscription:
+    """Subscribes a declared webhook, and returns it. It needs no confirmation, even if a client has subscribed it. A
+    new password replaces the old one, or the receiver would get each message twice."""
     new = await passwords.seal(engine.key_ring, replace(drafted, is_pending=False, is_authenticated=True))
     alike = (one for one in topic.subscriptions if (one.owner, one.endpoint) == (new.owner, new.endpoint))
     existing = subscriptions.find_same(engine.key_ring, topic, new) or next(alike, None)
-    subscription_id = (existing or await subscriptions.subscribe(engine, topic, new)).id
+    stored = existing or await subscriptions.subscribe(engine, topic, new)
 
     def change(current: Topic) -> Topic:
-        found = current.find_subscription(subscription_id)
+        found = current.find_subscription(stored.id)
         if found is None:
             raise NotFound("Subscription")
         if passwords.get(engine.key_ring, found) != drafted.password:
             found = passwords.copy(new, found)
-        confirmed = replace(found, is_pending=False, is_cancelled=False, is_authenticated=True)
-        return current.with_subscription(rules.change_subscription(current, confirmed, attributes))
+        return current.with_subscription(replace(found, is_pending=False, is_cancelled=False, is_authenticated=True))
 
     await topics.edit(engine, topic, change)
+    return stored
+
+
+def _select(attributes: Mapping[str, str], names: Container[str]) -> dict[str, str]:
+    return {name: text for name, text in attributes.items() if name in names}
+
+
+def _list_differences(stored: Mapping[str, str], wanted: Mapping[str, str]) -> list[str]:
+    names = {**stored, **wanted}
+    return [name for name in names if not rules.is_same(_select(stored, [name]), _select(wanted, [name]))]
 
 
 def _find_arn(engine: Engine, topic: Topic, name: str) -> str:

@@ -22,6 +22,7 @@ from cqs.telemetry.changes.log import Actor, Via
 from cqs.telemetry.changes.notes import Change
 from cqs.util.aio import wait_for_any
 from cqs.util.failures import report_progress
+from cqs.util.files import read_change_time
 from cqs.util.loops import DONE, Loop, Sleep
 
 RETRY_S = 5.0
@@ -42,7 +43,7 @@ async def apply(
     if not security.users_file:
         return []
     path = with_home(security.users_file)
-    changed_ms = users_file.read_change_time(path)  # First, or a file that is replaced now would pass for newer.
+    changed_ms = read_change_time(path)  # First, or a file that is replaced now would pass for newer.
     declared = await asyncio.to_thread(users_file.read_file, path)
     file = UsersFile(declared, f"users_file: {path}", changed_ms, is_shared)
     return await users_sync.apply(accounts, file, policies)

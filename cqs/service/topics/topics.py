@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from cqs.errors import InvalidParameter, NotFound
 from cqs.model.layout import UID_BITS
+from cqs.model.options.tag_names import list_own_keys
 from cqs.model.topic import Topic, TopicName
 from cqs.service.engine import Engine
 from cqs.service.topics import rules
@@ -38,6 +39,7 @@ async def create(
         with rules.blame_attributes():
             wanted = rules.change_topic(existing or blank, attributes)
         if existing is None:
+            _check_effect(engine, {}, tags)
             return wanted
         if not rules.is_same(wanted.attributes, existing.attributes):
             raise InvalidParameter("Attributes Reason: Topic already exists with different attributes")
@@ -86,6 +88,7 @@ async def tag(engine: Engine, topic: Topic, tags: Mapping[str, str]) -> None:
     def change(current: Topic) -> Topic:
         merged = {**current.tags, **tags}
         rules.check_tags(merged)
+        _check_effect(engine, current.tags, tags)
         return replace(current, tags=merged)
 
     await edit(engine, topic, change)
@@ -101,3 +104,10 @@ async def delete(engine: Engine, topic: Topic) -> None:
     Idempotent."""
     await engine.topics.edit(topic.key, lambda current: None if current and current.uid == topic.uid else current)
     backlog.discard(engine, topic, topic.subscriptions)
+
+
+def _check_effect(engine: Engine, stored: Mapping[str, str], tags: Mapping[str, str]) -> None:
+    """Refuses a new or changed `cqs:` tag, unless the server is strict."""
+    for key in [] if engine.tuning.is_strict else list_own_keys(tags):
+        if stored.get(key) != tags[key]:
+            raise InvalidParameter(f"Tags Reason: The tag {key!r} has no effect on a topic", "Set it on the queues.")

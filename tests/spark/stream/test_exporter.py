@@ -1,6 +1,5 @@
 """The streaming audit's port."""
 
-import os
 import socket
 from contextlib import closing
 from http.client import HTTPConnection
@@ -8,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from cqs.util import operators
 from spark_jobs.common.errors import JobError
 from spark_jobs.stream.exporter import serve_figures
 from spark_jobs.stream.figures import FIGURES, METRICS
@@ -78,7 +78,6 @@ def test_without_a_token_strangers_are_refused_unless_the_servers_are_open(
     with serve_figures(str(tmp_path), HOST, 0) as port:
         assert get(port, path)[0] == 200
         assert get(port, path, Host="audit.example.com")[0] == get(port, path, Via="proxy")[0] == status
-    another_uid = os.geteuid() + 1
-    monkeypatch.setattr(os, "geteuid", lambda: another_uid)
+    monkeypatch.setattr(operators, "find_peer_uid", lambda *_: 54_321)
     with serve_figures(str(tmp_path), HOST, 0) as port:
         assert get(port, path)[0] == status

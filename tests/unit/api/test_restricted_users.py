@@ -308,4 +308,5 @@ async def test_a_pause_is_only_for_those_who_may_change_the_queue(action, given)
     await shop.restrict(allow("sqs:*"))
     members(await shop.world.call("shop", action, QueueUrl=URL, **given))
     await shop.set_queue_policy(deny("sqs:SetQueueAttributes", Principal={"AWS": SHOP}))
-    assert await shop.refusal(action, QueueUrl=URL, **given)
+    another = {"Tags": {"cqs:paused": "false"}} if action == "TagQueue" else given
+    assert await shop.refusal(action, QueueUrl=URL, **another)

@@ -49,7 +49,7 @@ def test_it_refuses_what_the_start_refuses(check, text, reason):
 
 
 def test_the_trial_logs_nothing_into_the_output(check):
-    result = check(QUEUE + 'attributes = { VisibilityTimeout = "5m" }\ntags = { "cqs:pol" = "true" }', "--format=json")
+    result = check(QUEUE + 'attributes = { VisibilityTimeout = "5m" }\ntags = { "cqs.pool" = "true" }', "--format=json")
 
     assert json.loads(result.stdout) and "would not start" not in result.stderr
 

@@ -63,8 +63,8 @@ async def test_a_caller_who_may_not_read_tags_replaces_them_only_with_set(shell,
 
 async def test_a_pools_tag_causes_a_warning_while_the_queue_is_no_pool(shell):
     for line, is_warned in [
-        ("create jobs -t cqs:tenant-rate=2", True),
-        ("set jobs -t cqs:tenant-rate=3", True),
+        ("create jobs -t cqs:tenant-rate=2 -t cqs:pool=true", False),
+        ("set jobs -t cqs:pool=false", True),
         ("set jobs -t team=a", False),
         ("set jobs", True),
         ("set jobs -t cqs:pool=true", False),

@@ -291,11 +291,13 @@ async def test_move_keeps_two_jobs_with_one_key(here):
 
 
 async def test_commands_warn_of_a_duplicate_and_of_a_misspelt_tag(here):
-    created = await here.run("create", "jobs", "-t", "cqs:pol=true")
-    changed = await here.run("set", "jobs", "-t", "cqs:pool=true", "-t", "cqs:tenant_rate=1")
+    refused = await here.run("create", "jobs", "-t", "cqs:pol=true")
+    created = await here.run("create", "jobs", "-t", "cqs.pool=true")
+    changed = await here.run("set", "jobs", "-t", "cqs:pool=true", "-t", "cqs-tenant-rate=1")
     sent = await here.run("send", "jobs", "--lines", "-a", "cqs.key=k", given="a\nb")
 
     assert (created.exit_code, changed.exit_code, sent.exit_code) == (0, 0, 0)
+    assert refused.exit_code == 1 and "did you mean cqs:pool?" in str(refused.exception)
     assert "did you mean cqs:pool?" in created.stderr
     assert "did you mean cqs:tenant-rate?" in changed.stderr
     assert sent.stderr.startswith("cqs: line 2 was not stored")

@@ -14,7 +14,7 @@ async def test_missing_dead_letter_queue_and_misspelt_tag_are_named(tmp_path):
     dead = await bench.create("dead")
     jobs = await bench.create("jobs", redrive=Redrive(dead.arn, 1))
     await bench.create("sound", redrive=Redrive(jobs.arn, 1))
-    await tags.tag(bench.engine, jobs, {"cqs:pol": "true"})
+    await tags.tag(bench.engine, jobs, {"cqs.pool": "true"})
     await queues.delete(bench.engine, dead)
     await bench.store.close()
 

@@ -1,4 +1,4 @@
-"""A `cqs:` tag that is misspelt or does not fit its queue is accepted with a warning."""
+"""A tag that only resembles one of ours, or has ceased to fit its queue, gets a warning."""
 
 import re
 from pathlib import Path
@@ -31,12 +31,14 @@ def test_nearest_tag_is_suggested(key):
 async def test_server_logs_it():
     engine = (await make_bench()).engine
     with capture_logs() as logs:
-        queue = await queues.create(engine, QueueName(ACCOUNT, "jobs"), {}, {"cqs:pol": "true"})
-        await tags.tag(engine, queue, {"cqs:xyz": "1"})
+        queue = await queues.create(engine, QueueName(ACCOUNT, "jobs"), {}, {"cqs.pool": "true"})
+        await tags.tag(engine, queue, {"cqs_rate": "1"})
 
     logged = [text for one in logs if one["event"] == "tags_unknown" for text in one["warnings"]]
     assert (
-        [text.split("'")[1] for text in logged] == list(engine.registry.find(queue.key).tags) == ["cqs:pol", "cqs:xyz"]
+        [text.split("'")[1] for text in logged]
+        == list(engine.registry.find(queue.key).tags)
+        == ["cqs.pool", "cqs_rate"]
     )
 
 
@@ -67,12 +69,14 @@ async def test_log_doctor_and_configuration_name_a_tag_that_does_not_fit(tmp_pat
     engine = (await make_bench()).engine
     (path := tmp_path / "cqs.toml").write_text('[[queue]]\nname = "jobs"\ntags = { "cqs:tenant-rate" = 2 }')
     with capture_logs() as logs:
-        queue = await queues.create(engine, QueueName(ACCOUNT, "jobs"), {}, {"cqs:tenant-rate": "2"})
+        queue = await queues.create(
+            engine, QueueName(ACCOUNT, "jobs"), {}, {"cqs:pool": "true", "cqs:tenant-rate": "2"}
+        )
+        await tags.tag(engine, queue, {"cqs:pool": "false"})
         await tags.tag(engine, queue, {"team": "a"})
-        await tags.tag(engine, queue, {"cqs:pool": "true"})
 
     (logged,) = [text for one in logs if one["event"] == "tags_unknown" for text in one["warnings"]]
     assert "'cqs:tenant-rate' has no effect on a queue that is no pool" in logged
-    assert [one.text for one in check_queues([queue])] == [logged]
+    assert [one.text for one in check_queues(list(engine.registry))] == [logged]
     assert load({}, {}, str(path)).warnings[0].endswith(logged)
     assert load({"strict": "true"}, {}, str(path)).warnings[0].endswith("has no effect on a strict server")
