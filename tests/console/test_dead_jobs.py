@@ -51,7 +51,7 @@ async def test_failure_is_shown_as_text(desk, jobs):
         text = (await desk.get(f"{DEAD}/{name}.csv")).text
         (row,) = csv.DictReader(io.StringIO(text))
         assert (row["task"], row["reason"], row["attempt"]) == (f"'=task{markup}", f"'@reason{markup}", "3")
-        assert row["traceback"].startswith("'-first\n=last")
+        assert row["traceback"].startswith("'-first\n'=last")
         assert "\x9b" not in text
 
 
