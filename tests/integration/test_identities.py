@@ -129,6 +129,7 @@ def test_another_account_stops_neither_a_reload_nor_a_start(file, flags, tmp_pat
         assert (accepts(server, "first secret"), accepts(server, "second secret")) == (False, True)
         server.stop()
 
+    config.write_text(config.read_text().replace('team = "a"', 'team = "b"'))
     with serving(*flags, "--config", str(config)) as server, urlopen(server.endpoint + "/ready") as answer:
         user, queue = sorted(json.load(answer)["troubles"])
         assert "queue 'q'" in queue and "users file is not applied" in user and "billing" not in user
