@@ -36,10 +36,11 @@ class Answer(NamedTuple):
 
 async def answer_request(site: Site, path: str, request: HttpRequest) -> Answer:
     """Answers a request for one of PROBE_PATHS. It finds out who is asking only if there are details to hide."""
-    public, whole = (answer_probe(site, path, is_operator=one) for one in (False, True))
-    with suppress(TimeoutError):
-        if whole != public and await asyncio.wait_for(site.operators.recognize(request), RECOGNIZE_S_MAX):
-            return whole
+    public = answer_probe(site, path, is_operator=False)
+    if "reason" in public.state or "troubles" in public.state:
+        with suppress(TimeoutError):
+            if await asyncio.wait_for(site.operators.recognize(request), RECOGNIZE_S_MAX):
+                return answer_probe(site, path, is_operator=True)
     return public
 
 

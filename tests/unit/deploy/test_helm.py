@@ -298,7 +298,7 @@ def test_the_audit_gets_the_metrics_token_and_no_other_secret_of_the_servers(hel
 
 @pytest.mark.parametrize("auth", ["open", "signed"])
 def test_the_audit_needs_no_token_only_beside_open_servers(helm, auth):
-    parts = render(helm, {"audit": AUDIT, "settings": {"auth": auth}})
+    parts = render(helm, {"audit": AUDIT, "settings": {"auth": auth}} | (TOKEN if auth == "signed" else {}))
     pod = find(parts, "StatefulSet", name="shop-audit")["spec"]["template"]["spec"]
 
     assert ({"name": "CQS_AUTH", "value": "open"} in pod["containers"][0]["env"]) == (auth == "open")
