@@ -31,7 +31,7 @@ async def purge(world, user, **key):
 @both_modes
 async def test_a_creator_chooses_the_first_tags_but_changes_none(mode):
     shop = await Shop.make(mode)
-    await shop.restrict(allow(["sqs:CreateQueue", "sqs:ListQueueTags"]))
+    await shop.restrict(allow(["sqs:CreateQueue", "sqs:TagQueue", "sqs:ListQueueTags"]))
     for name, tags in (("new", SINGLE), (URL.rpartition("/")[2], {})):
         url = members(await shop.world.call("shop", "CreateQueue", QueueName=name, tags=SINGLE))["QueueUrl"]
         assert members(await shop.world.call("shop", "ListQueueTags", QueueUrl=url)).get("Tags", {}) == tags
