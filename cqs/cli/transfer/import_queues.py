@@ -19,6 +19,7 @@ from cqs.cli.transfer import Notify
 from cqs.cli.transfer.copying import to_import_entry
 from cqs.cli.transfer.export_format import BadLine, QueueLine
 from cqs.cli.transfer.pool_calls import read_own_limits, write_own_limits
+from cqs.cli.transfer.unused_tags import set_aside_unused
 from cqs.client import CallFailed, Client
 from cqs.client.optional import optional_calls
 from cqs.client.pauses import find_end_ms, list_tagged_pauses, read_pauses
@@ -26,7 +27,7 @@ from cqs.errors import CqsError
 from cqs.model.limits import RETENTION_S_MAX, TAGS_MAX
 from cqs.model.options.pause_end import describe_pause
 from cqs.model.options.table import ARCHIVE, PAUSED
-from cqs.model.options.tag_names import UNFINISHED
+from cqs.model.options.tag_names import UNFINISHED, find_unused_tags
 from cqs.shapes.extensions import ImportEntry, PeekedMessage
 
 _LINKS = ("RedrivePolicy", "Policy", "RedriveAllowPolicy")
@@ -63,7 +64,7 @@ def create_queues(client: Client, lines: Mapping[int, QueueLine], warn: Notify) 
     targets: dict[str, Target] = {}
     for number, line in lines.items():
         with blaming(number):
-            targets[line.name] = _create(client, number, line)
+            targets[line.name] = _create(client, number, line, warn)
             _carry_pause(client, targets[line.name], warn)
     for target in targets.values():
         if target.is_new and (archive := ARCHIVE.find(target.line.tags)):
@@ -128,14 +129,15 @@ def rewrite_arns(text: str, service: str, old: str, new: str, targets: Mapping[s
     return _ARN.sub(translate, text)
 
 
-def _create(client: Client, number: int, line: QueueLine) -> Target:
+def _create(client: Client, number: int, line: QueueLine, warn: Notify) -> Target:
     url = client.find_queue(line.name)
     is_new = url is None
     if url is None:
         plain = {name: value for name, value in line.attributes.items() if name not in _LINKS}
         archive = ARCHIVE.find(line.tags)
         has_more_steps = bool(line.tenants or line.pause or archive) or plain != line.attributes
-        tags = mark_unfinished(line.tags, has_more_steps=has_more_steps)
+        tags = set_aside_unused(line.name, line.tags, find_unused_tags(line.name, line.tags), warn)
+        tags = mark_unfinished(tags, has_more_steps=has_more_steps)
         if archive:
             del tags[ARCHIVE.name]
         url = client.call("CreateQueue", QueueName=line.name, Attributes=plain, tags=tags or None)["QueueUrl"]

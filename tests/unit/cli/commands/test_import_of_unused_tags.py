@@ -23,3 +23,11 @@ async def test_those_of_a_topic_are_set_aside(shell):
 
     assert "'cqs:archive' has no effect on news" in await copy(lenient, shell)
     assert [one.tags for one in await topics.list_all(shell.node.bench.engine)] == [{"cqs-unused:archive": "kept"}]
+
+
+async def test_those_of_a_queue_are_set_aside(shell):
+    lenient = await make_bench(tuning=Tuning(is_strict=True))
+    queue = await lenient.create("jobs", {"cqs:tenant-rate": "5", "cqs:rate": "7"})
+
+    assert "'cqs:tenant-rate' has no effect on jobs" in await copy(lenient, shell)
+    assert shell.node.bench.engine.registry.find(queue.key).tags == {"cqs-unused:tenant-rate": "5", "cqs:rate": "7"}
