@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.compat.server import Server
+from tests.compat.server import Server, export
 
 pytestmark = pytest.mark.slow
 FILE = """
@@ -31,9 +31,11 @@ def test_a_restart_keeps_what_cqs_set_did_until_the_file_is_edited(tmp_path):
         assert read_retention(server) == "7200"
 
 
-def test_an_archive_that_was_stored_as_a_plain_tag_takes_effect(tmp_path):
+@pytest.mark.parametrize("writer", ["strict server", pytest.param("0.9.0", marks=pytest.mark.extended)])
+def test_an_archive_that_was_stored_as_a_plain_tag_takes_effect(tmp_path, tmp_path_factory, writer):
     (file := tmp_path / "declared.toml").write_text(FILE)
-    with Server(tmp_path, {"config": str(file), "strict": True}):
+    release = [export("0a6593e3", tmp_path_factory.mktemp("release"))] if writer == "0.9.0" else []
+    with Server(tmp_path, {"config": str(file), "strict": not release}, *release):
         pass
     with Server(tmp_path, {"config": str(file)}) as server:
         server.call("SendMessage", "orders", MessageBody="one")
