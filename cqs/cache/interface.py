@@ -167,7 +167,7 @@ class TakeRequest(msgspec.Struct, frozen=True, kw_only=True):
     interval_us: int = 0
     """The time between two deliveries under the queue's rate (`cqs.cache.pace`), or 0 if it has none."""
     paced_us: int = 0
-    """The last slot of that rate that the queue's other shards have used."""
+    """The last slot of that rate that the queue's other shards, or its purge, have used."""
     backoff: BackoffRule | None = None
 
     @property
@@ -406,7 +406,7 @@ class QueueCache(Protocol):
         overtake them. If those are REVEALED_MAX, there may be more, and nothing is taken.
 
         Each received message uses a slot of the rate, if there is one. Replays, dead and expired messages use none.
-        There is no slot for a second after a fill that was begun with `is_partial`."""
+        The end of a fill that was begun with `is_partial` uses a slot, and no other follows for a second."""
 
     async def take_chosen(self, shard: Shard, addresses: Sequence[int], hold_ms: int) -> list[int | None] | None:
         """Puts the ready ones of these messages (at least one) in flight for `hold_ms`, whatever their place and the
