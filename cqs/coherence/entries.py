@@ -52,7 +52,8 @@ class Entries(Mechanism):
         found = await self.store.describe(queue, addresses) if addresses else []
         leases = await self.store.leases(queue, [one.address for one in found]) if found else []
         newest, now_ms = self.registry.get_newest(queue), self.clock.now_ms()
-        return [to_entry(newest, replace(one, lease=lease), now_ms) for one, lease in zip(found, leases, strict=True)]
+        receives_max, leased = self.registry.get_receives_max(newest), zip(found, leases, strict=True)
+        return [to_entry(newest, replace(one, lease=lease), now_ms, receives_max) for one, lease in leased]
 
     async def scan(self, queue: Queue, start: int = 0) -> AsyncIterator[list[Entry]]:
         """Yields the entries of the stored messages from an address on, in its order; expired ones too. Raises
@@ -70,9 +71,9 @@ class Entries(Mechanism):
         return intact
 
 
-def to_entry(queue: Queue, stored: Stored, now_ms: int) -> Entry:
+def to_entry(queue: Queue, stored: Stored, now_ms: int, receives_max: int = 0) -> Entry:
     """Builds an entry without content, in flight until its lease expires, and then delayed for its back-off. An
-    expired lease still counts as a receive."""
+    expired lease still counts as a receive. No back-off follows `receives_max` receives, as in `BackoffRule`."""
     entry = Entry(address=stored.address, sent_ms=stored.sent_ms, group=stored.group, sequence=stored.sequence)
     lease = stored.lease
     if queue.pool is not None:
@@ -84,7 +85,7 @@ def to_entry(queue: Queue, stored: Stored, now_ms: int) -> Entry:
         if lease.hidden_until_ms > now_ms:
             entry.state, entry.visible_ms = to_state(queue, lease), lease.hidden_until_ms
             return entry
-        if queue.flow is not None and (free_ms := compute_free_ms(queue, lease)) > now_ms:
+        if not 0 < receives_max <= lease.receive_count and (free_ms := compute_free_ms(queue, lease)) > now_ms:
             entry.state, entry.visible_ms = State.DELAYED, free_ms
             return entry
     elif queue.settings.is_fifo and is_backing_off(stored.sent_ms, stored.visible_ms):
@@ -100,7 +101,7 @@ def to_entry(queue: Queue, stored: Stored, now_ms: int) -> Entry:
 
 def compute_free_ms(queue: Queue, lease: Lease) -> int:
     """Returns when a message with this last lease may be received again: at the end of the lease and its back-off."""
-    backoff = queue.flow and queue.flow.backoff
+    backoff = queue.find_backoff(lease.hidden_until_ms)
     if not backoff or not lease.receive_count or to_state(queue, lease) is State.DELAYED:
         return lease.hidden_until_ms
     return lease.hidden_until_ms + backoff.compute_delay_ms(lease.receive_count, lease.receive_number)

@@ -136,6 +136,10 @@ ENCRYPTION_SWITCHES = Feature(
     "encryption switches", "Deduplication across a switch of encryption needs", 1, False,
     ("Queue.encryption_switched_ms", "Topic.encryption_switched_ms"), is_guarded=False,
 )  # fmt: skip
+PAST_BACKOFFS = Feature(
+    "past back-offs", "Past back-offs need", 1, False,
+    ("Queue.past_backoffs", "PastBackoff.until_ms", "PastBackoff.backoff"), is_guarded=False,
+)  # fmt: skip
 
 FEATURES = tuple(one for one in list(globals().values()) if isinstance(one, Feature))
 NAMES = tuple(one.name for one in FEATURES)

@@ -5,6 +5,7 @@ from enum import StrEnum
 import msgspec
 
 BACKOFF_MS_MIN, BACKOFF_MS_MAX = 1_000, 43_200_000
+PAST_BACKOFFS_MAX = 16
 RATE_MIN, RATE_MAX = 0.001, 100_000
 _JITTER_STEPS, _JITTER_STRIDE = 1_024, 633
 """The stride is the golden ratio's share of the steps, so neighbouring receive numbers get distant jitters."""
@@ -25,6 +26,26 @@ class Backoff(msgspec.Struct, frozen=True):
         high_ms = min(self.max_ms, doubled_ms + doubled_ms // 4)
         low_ms = max(self.min_ms, min(doubled_ms, high_ms - high_ms // 5))
         return low_ms + (high_ms - low_ms) * (receive_number * _JITTER_STRIDE % _JITTER_STEPS) // _JITTER_STEPS
+
+
+class PastBackoff(msgspec.Struct, frozen=True):
+    """Holds the back-off that a queue had until a change, or None if it had none. A delay is not stored: it is computed
+    from the end of its lease, and from the back-off of that time."""
+
+    until_ms: int
+    backoff: Backoff | None
+
+
+def record_backoff(past: tuple[PastBackoff, ...], replaced: Backoff | None, now_ms: int) -> tuple[PastBackoff, ...]:
+    """Returns a queue's past back-offs with one that is replaced now, and without those whose delays are all over.
+    Beyond PAST_BACKOFFS_MAX the oldest two become one, which is at least as long as either."""
+    kept = [one for one in past if one.until_ms + BACKOFF_MS_MAX > now_ms]
+    kept.append(PastBackoff(now_ms, replaced))
+    if len(kept) > PAST_BACKOFFS_MAX:
+        both = [one.backoff for one in kept[:2] if one.backoff]
+        longer = Backoff(max(one.min_ms for one in both), max(one.max_ms for one in both)) if both else None
+        kept[:2] = [PastBackoff(kept[1].until_ms, longer)]
+    return tuple(kept)
 
 
 class Flow(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -19,7 +19,7 @@ from urllib.parse import unquote
 import msgspec
 from msgspec.structs import force_setattr
 
-from cqs.model.flow import Flow
+from cqs.model.flow import Backoff, Flow, PastBackoff
 from cqs.model.layout import Layout, derive_uid
 from cqs.model.pool import Pool
 
@@ -130,6 +130,8 @@ class Queue(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """The flow controls that its tags have set, or None if it has none."""
     encryption_switched_ms: int = 0
     """When it last began or ceased to ask for encryption, or 0 if it never has since its creation."""
+    past_backoffs: tuple[PastBackoff, ...] = ()
+    """The back-offs that were replaced while a delay of theirs may still last, oldest first."""
     shard: int = 0
     """The shard that this value stands for; 0 in the registry and in the store."""
 
@@ -193,6 +195,13 @@ class Queue(msgspec.Struct, frozen=True, kw_only=True, gc=False):
         """Returns whether it has a rate or a concurrency."""
         return self.flow is not None and bool(self.flow.rate or self.flow.concurrency)
 
+    def find_backoff(self, ended_ms: int) -> Backoff | None:
+        """Returns the back-off that follows a lease which ends at this time."""
+        for past in self.past_backoffs:
+            if ended_ms <= past.until_ms:
+                return past.backoff
+        return self.flow.backoff if self.flow else None
+
     @property
     def pool_version(self) -> int:
         """Returns the version of the pool's settings, or 0 if it is no pool."""
@@ -200,7 +209,11 @@ class Queue(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
     @property
     def dead_letters_expired(self) -> bool:
-        """Returns whether it asks that expired messages be moved. Read from the tag, which older versions keep."""
+        """Returns whether its expired messages are moved to the dead-letter queue. The tag asks for that, and older
+        versions keep it. A back-off implies it: its delays may outlast the retention before a failing message, or the
+        FIFO group behind it, has been received often enough."""
+        if self.flow and self.flow.backoff and self.settings.redrive and not self.is_own_dead_letter_queue:
+            return True
         return self.tags.get(EXPIRED_TAG) == DEAD_LETTER
 
     @property

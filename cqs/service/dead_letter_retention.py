@@ -12,6 +12,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from cqs.model.limits import RETENTION_S_MAX
+from cqs.model.options.table import BACKOFF
 from cqs.model.queue import DEAD_LETTER, EXPIRED_TAG, Queue, is_fifo_url, name_of_arn
 from cqs.util.plural import count_period
 
@@ -44,7 +45,8 @@ class EarlyExpiry(NamedTuple):
 def find_early_expiry(source: Retention, target: Retention) -> EarlyExpiry | None:
     """Returns the warning if the dead-letter queue `target` deletes a message that `source` would still have kept. The
     dead letters of a FIFO queue, and of one that dead-letters what expires, begin a new retention period."""
-    if target.seconds >= source.seconds or is_fifo_url(source.name) or source.tags.get(EXPIRED_TAG) == DEAD_LETTER:
+    dead_letters_expired = source.tags.get(EXPIRED_TAG) == DEAD_LETTER or BACKOFF.find(source.tags)
+    if target.seconds >= source.seconds or is_fifo_url(source.name) or dead_letters_expired:
         return None
     longer, shorter = count_period(source.seconds), count_period(target.seconds)
     return EarlyExpiry(

@@ -8,16 +8,20 @@ from collections.abc import Container
 
 from msgspec.structs import replace
 
-from cqs.model.flow import Flow
+from cqs.model.flow import Flow, record_backoff
 from cqs.model.options.table import FLOW_TAGS
 from cqs.model.queue import Queue
 from cqs.service.engine import Engine
 
 
 def derive(engine: Engine, before: Queue | None, after: Queue) -> Queue:
-    """Returns `after` with the flow controls of the tags that differ from those of `before`. Raises as `apply`."""
+    """Returns `after` with the flow controls of the tags that differ from those of `before`, and with a record of a
+    back-off that it no longer has. Raises as `apply`."""
     old = before.tags if before else {}
-    return apply(engine, after, [one.name for one in FLOW_TAGS if after.tags.get(one.name) != old.get(one.name)])
+    after = apply(engine, after, [one.name for one in FLOW_TAGS if after.tags.get(one.name) != old.get(one.name)])
+    if before is not None and (replaced := (before.flow or Flow()).backoff) != (after.flow or Flow()).backoff:
+        return replace(after, past_backoffs=record_backoff(before.past_backoffs, replaced, engine.clock.now_ms()))
+    return after
 
 
 def apply(engine: Engine, queue: Queue, names: Container[str]) -> Queue:

@@ -112,7 +112,8 @@ class Loader(Mechanism):
         while (batch := await self._read_batch(load, batches)) is not None:
             report_progress()
             newest = self.registry.get_newest(queue)
-            entries = [to_entry(newest, stored, load.now_ms) for stored in batch.messages]
+            receives_max = self.registry.get_receives_max(newest)
+            entries = [to_entry(newest, stored, load.now_ms, receives_max) for stored in batch.messages]
             window = await self.windows.read(queue) if entries else None
             chosen, left = (entries, ()) if window is None else await self._choose(load, window, entries)
             start = min([batch.next, *(entry.address for entry in left)])

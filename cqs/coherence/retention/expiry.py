@@ -1,5 +1,6 @@
-"""Removes messages past their retention from the store: deletes them or, with the tag `cqs:expired`, moves them to the
-dead-letter queue. Nothing else removes a message for its age. Deletion is permanent, so no single clock decides it:
+"""Removes messages past their retention from the store: deletes them, or moves them to the dead-letter queue
+(`Queue.dead_letters_expired`). Nothing else removes a message for its age. Deletion is permanent, so no single clock
+decides it:
 
     a node whose clock jumped ahead       fills a shard: every message looks too old ┐
     a Redis whose clock jumped ahead      drops every message that is requested      ┴─► and the store still has them
