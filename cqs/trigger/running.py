@@ -62,7 +62,7 @@ async def run(
         if until_idle and (refused := sum(poller.source.refused_deletes for poller in pollers)):
             raise CqsError(f"the server refused to delete {counted(refused, 'message')}, which may be delivered again")
         if blocked := ", ".join(poller.source.location.name for poller in pollers if poller.is_blocked):
-            raise CqsError(f"some messages of {blocked} were not tried, because failed ones use up a concurrency limit")
+            raise CqsError(f"{blocked}: some messages stay untried, because failed ones use up a concurrency limit")
     return sum((poller.outcomes for poller in pollers), Counter())
 
 

@@ -134,7 +134,7 @@ def test_a_run_fails_if_its_failed_messages_use_up_the_concurrency(create):
     queue.client.call("TagQueue", QueueUrl=queue.url, Tags={"cqs:concurrency": "1"})
     queue.send("bad", "good")
 
-    with pytest.raises(CqsError, match="some messages of q were not tried"):
+    with pytest.raises(CqsError, match="q: some messages stay untried"):
         run_until_idle(Mapping("q", Handler(), report_batch_item_failures=True))
 
 
