@@ -15,6 +15,8 @@ from deploy.cluster.process import Process
 from deploy.cluster.started import Started
 
 DEFAULT_PORT = 5432
+NAMES = ("db1", "db2")
+"""The `cluster_name`s of a primary and its replica. A replica connects to its primary under that name."""
 
 
 class PostgresFailed(Exception):
@@ -87,7 +89,10 @@ class ReplicatedPostgres(Started):
         self.password = secrets.token_hex(12)
         self.ports = free_ports(["127.0.0.1"], 2)
         settings = {"wal_keep_size": "256MB", "wal_retrieve_retry_interval": "200ms", **(settings or {})}
-        self.primary, self.standby = (Postgres(self.folder / str(port), port, settings) for port in self.ports)
+        self.primary, self.standby = (
+            Postgres(self.folder / str(port), port, settings | {"cluster_name": name})
+            for port, name in zip(self.ports, NAMES, strict=True)
+        )
 
     @property
     def url(self) -> str:
@@ -103,7 +108,7 @@ class ReplicatedPostgres(Started):
         self.primary.start()
         self.primary.ask(f"CREATE ROLE cqs LOGIN PASSWORD '{self.password}'")
         self.primary.ask("CREATE DATABASE cqs OWNER cqs")
-        self.primary.ask("ALTER SYSTEM SET synchronous_standby_names = '*'")
+        self.primary.ask(f"ALTER SYSTEM SET synchronous_standby_names = '{', '.join(NAMES)}'")
         self.primary.ask("SELECT pg_reload_conf()")
         self.attach_standby()
 

@@ -163,8 +163,8 @@ def start_database(network, authority):
         run_shell(host, f"chown postgres {file} && chmod 600 {file}")
     tls = {"ssl": "on", "ssl_cert_file": file, "ssl_key_file": file}
     primary = start_postgres(network, hosts[0], **tls)
-    replica = start_postgres(network, hosts[1], primary, **tls)
-    primary.ask("ALTER SYSTEM SET synchronous_standby_names = '*'")
+    replica = start_postgres(network, hosts[1], primary, cluster_name="db2", **tls)
+    primary.ask("ALTER SYSTEM SET synchronous_standby_names = 'db2'")
     primary.ask("SELECT pg_reload_conf()")
     wait_until(lambda: primary.ask("SELECT sync_state FROM pg_stat_replication") == "sync", 120)
     return primary, replica

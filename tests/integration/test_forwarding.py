@@ -272,7 +272,7 @@ def test_a_standby_that_cannot_reach_the_active_server_refuses_and_both_say_why(
 
 @extended
 def test_calls_wait_for_a_failover_of_the_database(tmp_path):
-    with ReplicatedPostgres({"fsync": "off"}) as database:
+    with ReplicatedPostgres() as database:
         given = {"CQS_POSTGRES": database.url, "CQS_DATA_DIR": str(tmp_path), "CQS_HOLD_TIMEOUT": "50s"}
         with serving(**given) as first, serving(**given) as second, ThreadPoolExecutor(4) as threads:
             url = first.call("CreateQueue", QueueName="jobs")["QueueUrl"]

@@ -59,7 +59,6 @@ def test_a_standby_that_holds_nothing_refuses_and_names_the_active_server_until_
     assert "pair: first is active; standing by: second" in told
     assert "The servers differ in declared queues or topics" in told
     wait_until(lambda: "The servers differ" in first.get("/ready")[1])
-    assert "fsync is off" in told
     assert "there is no replica" in told
     assert second.get("/accepting")[0] == 503
     assert "cqs_synchronous_replica 0.0" in first.get("/metrics")[1]

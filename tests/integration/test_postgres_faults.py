@@ -25,7 +25,7 @@ PAGES = ("/ready", "/health", "/metrics", "/ADMIN", "/ADMIN/nodes")
 
 @pytest.fixture(scope="module")
 def database():
-    with ReplicatedPostgres({"fsync": "off"}) as database:
+    with ReplicatedPostgres() as database:
         yield database
 
 

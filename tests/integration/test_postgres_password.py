@@ -19,7 +19,7 @@ pytestmark = [needs("pg_ctlcluster"), pytest.mark.slow]
 @pytest.fixture(scope="module")
 def postgres():
     with tempfile.TemporaryDirectory(prefix="cqs-pg-") as folder:
-        server = Postgres(Path(folder), free_ports(["127.0.0.1"], 1)[0], {"fsync": "off"})
+        server = Postgres(Path(folder), free_ports(["127.0.0.1"], 1)[0])
         try:
             server.create()
             server.start()

@@ -73,7 +73,7 @@ def test_the_clock_of_a_standby_changes_nothing(start, settings, by):
 
 def test_a_database_whose_clock_is_ahead_deletes_no_fresh_message(tmp_path):
     with (
-        ReplicatedPostgres({"fsync": "off"}) as database,
+        ReplicatedPostgres() as database,
         serving(CQS_POSTGRES=database.url, CQS_DATA_DIR=str(tmp_path)) as server,
     ):
         url = server.call("CreateQueue", QueueName="jobs", Attributes={"MessageRetentionPeriod": "1800"})["QueueUrl"]
@@ -172,7 +172,7 @@ def test_a_standby_whose_takeover_would_fail_does_not_count_until_it_is_mended(s
 
 
 def test_an_active_server_whose_password_has_stopped_working_steps_down_and_no_call_fails(tmp_path):
-    with ReplicatedPostgres({"fsync": "off"}) as database, ExitStack() as stack:
+    with ReplicatedPostgres() as database, ExitStack() as stack:
         servers = []
         for name in ("first", "second"):
             (file := tmp_path / name).write_text(database.password)

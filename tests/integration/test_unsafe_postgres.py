@@ -1,5 +1,6 @@
 """A pair on a real PostgreSQL that could lose acknowledged messages, or whose schema is replaced."""
 
+import re
 import signal
 import subprocess
 from contextlib import contextmanager
@@ -9,7 +10,7 @@ import pytest
 
 from cqs.store.postgres import url as address
 from cqs.store.postgres.connection import Connection
-from cqs.store.postgres.replication import read_replication
+from cqs.store.postgres.durability import read_durability
 from deploy.pair.postgres import ReplicatedPostgres, _find_program
 from tests.integration.pair import KEY, run, until_active
 from tests.integration.process import refused, serving
@@ -19,11 +20,12 @@ from tests.support.waiting import wait_until
 
 pytestmark = [needs("pg_ctlcluster"), pytest.mark.slow, pytest.mark.extended]
 ASYNCHRONOUS = "PostgreSQL's replication is asynchronous"
+SUBSCRIBER = "no replicas (pg_recvlogical) can confirm"
 
 
 @pytest.fixture
 def database():
-    with ReplicatedPostgres({"fsync": "off", "wal_level": "logical"}) as database:
+    with ReplicatedPostgres({"wal_level": "logical"}) as database:
         yield database
 
 
@@ -39,13 +41,13 @@ def wait_for(database, names):
     wait_until(lambda: database.primary.ask("SHOW synchronous_standby_names") == names)
 
 
-async def find_risk(database):
-    connection = Connection(address.parse(database.url, "cqs", {}))
+async def find_risk(database, user="cqs"):
+    connection = Connection(address.parse(database.url.replace("//cqs:", f"//{user}:"), "cqs", {}))
     try:
-        risk = (await read_replication(connection)).find_risk(is_disk_replicated=False)
+        risks, _ = await read_durability(connection, is_disk_replicated=False)
     finally:
         await connection.close()
-    return risk.problem if risk else ""
+    return " ".join(risk.problem for risk in risks)
 
 
 @contextmanager
@@ -90,19 +92,96 @@ def test_a_risk_that_arises_degrades_the_pair_and_stops_no_takeover(database, se
         assert try_send(second, url) == 200
         assert ASYNCHRONOUS in refused("--port", "0", "--node-name", "a", **settings)[1]
 
-        wait_for(database, "*")
+        wait_for(database, "db2")
         wait_until(lambda: second.get("/ready")[0] == 200 and not read_troubles(second))
 
 
-async def test_a_replica_that_is_away_counts_while_it_has_a_slot(database):
+def test_a_server_without_fsync_is_refused_even_on_a_replicated_disk(database, settings):
+    database.primary.ask("ALTER SYSTEM SET fsync = off")
+    database.primary.ask("SELECT pg_reload_conf()")
+
+    code, line = refused("--port", "0", "--disk-replicated", **settings)
+
+    assert (code, "fsync = off" in line, "accept_data_loss" in line) == (1, True, True)
+    with serving("--accept-data-loss", **settings) as server:
+        until_active(server)
+
+
+@pytest.mark.parametrize("view", ["pg_stat_replication", "pg_replication_slots", "pg_stat_activity"])
+def test_a_role_that_may_not_read_the_replication_is_told_the_grant(database, settings, view):
+    database.primary.ask(f"REVOKE SELECT ON {view} FROM PUBLIC", "cqs")
+
+    line, told = refused("--port", "0", **settings)[1], run(settings, "doctor", "--port", "0")[1]
+
+    assert f"GRANT SELECT ON {view} " in told and "must own the schema" not in line + told
+    database.primary.ask(re.findall("GRANT [^;]*", line)[0], "cqs")
+    with serving(**settings) as server:
+        until_active(server)
+
+
+def test_the_slot_of_a_stopped_archiver_is_no_replica(database, settings, tmp_path_factory):
     wait_for(database, "")
     database.standby.stop()
+    database.primary.ask("SELECT pg_create_physical_replication_slot('archive', true)")
+    with receiving(database, "pg_receivewal", "-S", "archive", "-D", tmp_path_factory.mktemp("log")):
+        pass
     wait_until(lambda: not database.primary.ask("SELECT pid FROM pg_stat_replication"))
+
+    with serving(**settings) as server:
+        until_active(server)
+        assert read_troubles(server) == ""
+    code, told = run(settings, "doctor", "--port", "0")
+    assert (code, "unused slot (archive)" in told) == (0, True)
+
+
+async def test_a_replica_that_is_away_counts_while_its_slot_holds_back_the_vacuum(database):
+    primary, standby = database.primary, database.standby
+    wait_for(database, "")
+    standby.stop()
+    wait_until(lambda: not primary.ask("SELECT pid FROM pg_stat_replication"))
     assert await find_risk(database) == ""
 
-    database.primary.ask("SELECT pg_create_physical_replication_slot('db2', true)")
+    primary.ask("SELECT pg_create_physical_replication_slot('db2', true)")
+    standby.settings |= {"primary_slot_name": "db2", "hot_standby_feedback": "on", "wal_receiver_status_interval": "1"}
+    standby.start()
+    wait_until(lambda: primary.ask("SELECT xmin FROM pg_replication_slots"))
+    standby.stop()
+    wait_until(lambda: not primary.ask("SELECT pid FROM pg_stat_replication"))
 
     assert "the unused slot db2" in await find_risk(database)
+
+
+@pytest.mark.parametrize("user", ["cqs", "postgres"])
+async def test_a_subscriber_that_can_confirm_commits_is_a_risk(database, settings, user):
+    primary = database.primary
+    primary.ask(f"ALTER ROLE postgres PASSWORD '{database.password}'")
+    primary.ask("SELECT pg_create_logical_replication_slot('changes', 'pgoutput')")
+    primary.ask("CREATE PUBLICATION everything")
+    subscribe = ["-d", "postgres", "-S", "changes", "--start", "-F", "1", "-s", "1", "-f", primary.folder / "changes"]
+    with receiving(
+        database, "pg_recvlogical", *subscribe, "-o", "proto_version=1", "-o", "publication_names=everything"
+    ):
+        assert await find_risk(database, user) == "", "our own set-up names its replicas"
+        primary.ask("CREATE TABLE changed (); ALTER PUBLICATION everything ADD TABLE changed")
+        primary.ask("INSERT INTO changed DEFAULT VALUES")
+        wait_until(lambda: primary.ask("SELECT count(flush_lsn) FROM pg_stat_replication") == "2")
+
+        for names in ("ANY 2 (*)", "ANY 2 (db2, pg_recvlogical)"):
+            wait_for(database, names)
+            assert await find_risk(database, user) == "", names
+        for names in ("*", "db2, pg_recvlogical", "db2, *", "ANY 1 (*)"):
+            wait_for(database, names)
+            assert SUBSCRIBER in await find_risk(database, user), names
+        assert SUBSCRIBER in refused("--port", "0", **settings)[1]
+
+        database.standby.stop()
+        assert SUBSCRIBER in await find_risk(database, user)
+
+
+async def test_a_base_backup_confirms_no_commits(database, tmp_path):
+    wait_for(database, "*")
+    with receiving(database, "pg_basebackup", "-c", "fast", "-r", "32k", "-X", "none", "-D", tmp_path / "base"):
+        assert await find_risk(database) == ""
 
 
 async def test_backups_and_logical_subscribers_are_no_replicas(database, tmp_path):
@@ -122,11 +201,12 @@ async def test_backups_and_logical_subscribers_are_no_replicas(database, tmp_pat
         assert await find_risk(database) == ""
 
         wait_for(database, "pg_receivewal")
+        assert await find_risk(database) == ""
         database.standby.start()
-        wait_until(lambda: "walreceiver" in primary.ask("SELECT application_name FROM pg_stat_replication"))
-        assert "asynchronous (walreceiver)" in await find_risk(database)
+        wait_until(lambda: "db2" in primary.ask("SELECT application_name FROM pg_stat_replication"))
+        assert "no replicas (pg_receivewal) can confirm" in await find_risk(database)
 
-        wait_for(database, "walreceiver")
+        wait_for(database, "db2")
         assert await find_risk(database) == ""
 
 

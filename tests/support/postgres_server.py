@@ -20,10 +20,10 @@ def create_database(host: str) -> str:
 
 
 @contextmanager
-def run_postgres(*, syncs: bool = False) -> Iterator[str]:
+def run_postgres() -> Iterator[str]:
     """Yields the host. The user `postgres` needs no password."""
     with tempfile.TemporaryDirectory(prefix="cqs-pg-") as folder:
-        server = Postgres(Path(folder), settings={"fsync": str(syncs)})
+        server = Postgres(Path(folder))
         try:
             server.create()
             server.start()

@@ -6,6 +6,7 @@ import copy
 import os
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
+from functools import partial
 
 from cqs.config import Config
 from cqs.config.data_dir import resolve_data_dir
@@ -18,10 +19,10 @@ from cqs.store.postgres import checks, schema, url
 from cqs.store.postgres.catalog import PostgresCatalog
 from cqs.store.postgres.changes import PostgresChanges
 from cqs.store.postgres.connection import Connection
+from cqs.store.postgres.durability import read_durability
 from cqs.store.postgres.election import PostgresElection
 from cqs.store.postgres.identity import PostgresIdentities
 from cqs.store.postgres.records import Records
-from cqs.store.postgres.replication import read_replication
 from cqs.store.postgres.store import PostgresStore
 from cqs.store.postgres.term import Term
 from cqs.store.risks import Risk
@@ -86,13 +87,11 @@ class PostgresBackend(Backend):
         return PostgresIdentities(self.store.pool)
 
     async def _read_risks(self) -> list[Risk]:
-        if self.election.term.reason:
-            async with self._connect() as connection:
-                found = await read_replication(connection)
-        else:
-            found = await read_replication(self.store.pool)
-        risk = found.find_risk(is_disk_replicated=self._config.pairing.is_disk_replicated)
-        return [risk] if risk else []
+        read = partial(read_durability, is_disk_replicated=self._config.pairing.is_disk_replicated)
+        if not self.election.term.reason:
+            return (await read(self.store.pool)).risks
+        async with self._connect() as connection:
+            return (await read(connection)).risks
 
     def find_changes(self) -> ChangeTable:
         return PostgresChanges(self.store.pool)

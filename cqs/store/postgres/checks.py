@@ -14,8 +14,9 @@ from cqs.store.election import describe_differences
 from cqs.store.interface import PairServer
 from cqs.store.postgres import schema
 from cqs.store.postgres.connection import Connection, ReadOnly, connect
+from cqs.store.postgres.durability import read_durability
 from cqs.store.postgres.election import decode_server
-from cqs.store.postgres.replication import Replication, read_replication
+from cqs.store.postgres.replication import OR_DISK_REPLICATED, Replication
 from cqs.store.postgres.url import Database, Host
 from cqs.util.clock import Clock
 from cqs.util.finding import Finding, check_clock, error, ok, warning
@@ -28,7 +29,7 @@ SNAPSHOT_S_MAX = 300
 LOOKS_MAX, LOOK_S = 8, 0.25
 """How often it looks whether an open transaction holds up a write, which pauses between its attempts."""
 
-_FACTS = """SELECT current_setting('server_version') AS version, current_setting('fsync') AS fsync,
+_FACTS = """SELECT current_setting('server_version') AS version,
     current_setting('autovacuum') AS autovacuum, clock_timestamp() AS now,
     (SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND now() - query_start > '2s') AS waiting,
     coalesce(
@@ -127,8 +128,10 @@ async def _check_primary(
     (facts,) = await connection.query(_FACTS, name)
     wrong = [*check_clock(part, facts["now"].timestamp() * 1_000 - clock.now_ms())]
     wrong += _check_settings(part, facts)
-    replication = await read_replication(connection)
-    wrong += _check_replication(part, replication, bool(facts["waiting"]), is_disk_replicated, is_loss_accepted)
+    risks, replication = await read_durability(connection, is_disk_replicated=is_disk_replicated)
+    wrong += [risk.assess(part, is_accepted=is_loss_accepted) for risk in risks]
+    if replication:
+        wrong += _check_replication(part, replication, bool(facts["waiting"]), is_disk_replicated)
     if holder_pid := await _find_row_holder(connection, name):
         told = f"process {holder_pid} has locked rows in schema {name}, and writes wait for it"
         wrong.append(warning(part, told, "wait for that process, or end it with pg_terminate_backend"))
@@ -145,7 +148,7 @@ async def _check_primary(
         told = f"{holder} has held a snapshot for {since}: deleted messages can't be vacuumed, and the tables grow"
         wrong.append(warning(part, told, "end it; long transactions of an application belong in another database"))
     state = "in order" if has_tables else "will be created"
-    copy = "a synchronous replica" if replication.standby_names else "a replicated disk"
+    copy = "a synchronous replica" if replication and replication.standby_names else "a replicated disk"
     found = wrong or [ok(part, f"PostgreSQL {facts['version']} with {copy}, schema {name} {state}")]
     return [*found, *_check_servers(await read_servers(connection, name))] if has_tables else found
 
@@ -170,23 +173,19 @@ async def read_servers(connection: Connection, name: str) -> list[PairServer]:
 
 
 def _check_settings(part: str, facts: Any) -> Iterator[Finding]:
-    if facts["fsync"] == "off":
-        yield warning(part, "fsync is off: a crash of its machine can lose or corrupt anything", "set fsync = on")
     if facts["autovacuum"] == "off":
         yield warning(part, "autovacuum is off: the space of deleted messages is never used again", "turn it on")
 
 
-def _check_replication(
-    part: str, found: Replication, is_waiting: bool, is_disk_replicated: bool, is_loss_accepted: bool
-) -> Iterator[Finding]:
-    if risk := found.find_risk(is_disk_replicated=is_disk_replicated):
-        yield risk.assess(part, is_accepted=is_loss_accepted)
-    elif found.is_stalled or (found.standby_names and is_waiting):
+def _check_replication(part: str, found: Replication, is_waiting: bool, is_disk_replicated: bool) -> Iterator[Finding]:
+    if found.is_stalled or (found.standby_names and is_waiting):
         told = "commits wait for a synchronous replica that does not answer: nothing is served"
         yield error(part, told, "start the replica, or go on without it by emptying synchronous_standby_names")
-    elif not (found.standby_names or is_disk_replicated):
-        to_do = "add a synchronous replica; or set disk_replicated, if your provider replicates the disk"
-        yield warning(part, "there is no replica: its disk holds the only copy of the messages", to_do)
+    elif not (found.standby_names or is_disk_replicated or found.find_risk()):
+        told = "there is no replica: its disk holds the only copy of the messages"
+        if slots := ", ".join(one.name for one in found.idle_slots):
+            told += f", and a replica that returns to an unused slot ({slots}) would be asynchronous"
+        yield warning(part, told, f"add a synchronous replica; {OR_DISK_REPLICATED}")
 
 
 def _check_servers(servers: Sequence[PairServer]) -> Iterator[Finding]:

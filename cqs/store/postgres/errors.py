@@ -1,6 +1,7 @@
 """Turns the driver's errors into the store's, with the reason and the remedy."""
 
 import os
+import re
 import ssl
 
 import asyncpg
@@ -11,12 +12,14 @@ from cqs.store.damage import Damaged
 DRIVER_ERRORS = (asyncpg.PostgresError, asyncpg.InterfaceError, asyncpg.InternalClientError, OSError, ValueError)
 WAITING = "If it has a synchronous replica, check that this is running: commits wait for it."
 _FENCED, _LOCKED, _DISK_FULL, _CORRUPTED = "CQ001", "55P03", "53100", "XX001"
+_DENIED = "42501"
+_SYSTEM_OBJECT = re.compile(r"(view|table|function) (pg_\w+)")
 _ADVICE = {
     "28P01": "Correct the user or the password.",
     "28000": "Correct the user, or let it in (pg_hba.conf, sslmode).",
     "3D000": "Create the database, or correct its name in the setting postgres.",
     "25006": "The host is read-only: list the primary in the setting postgres, or promote a replica.",
-    "42501": "The user must own the schema, or have CREATE on the database.",
+    _DENIED: "The user must own the schema, or have CREATE on the database.",
     "53300": "Raise max_connections, or use PgBouncer.",
     _DISK_FULL: "The database's disk is full: free space there.",
     _LOCKED: f"Another transaction holds a lock; `cqs doctor` may name it. {WAITING}",
@@ -41,7 +44,7 @@ _KINDS: dict[str, type[StoreUnavailable]] = {_FENCED: Fenced, _LOCKED: Locked, _
 def describe(error: Exception) -> str:
     """Returns the reason and the remedy, as sentences. Leaves out the error's detail, which may quote a row."""
     if isinstance(error, asyncpg.PostgresError):
-        return f"{str(error.args[0]).rstrip('.')}. {_ADVICE.get(error.sqlstate, '')}".rstrip()
+        return f"{str(error.args[0]).rstrip('.')}. {_advise(error)}".rstrip()
     if isinstance(error, TimeoutError):
         return "no answer in time."
     if isinstance(error, ssl.SSLCertVerificationError):
@@ -51,6 +54,13 @@ def describe(error: Exception) -> str:
     if isinstance(error, ConnectionError) and error.errno:
         return f"{os.strerror(error.errno).lower()}."
     return " ".join(f"{line.rstrip('.')}." for line in str(error).splitlines())
+
+
+def _advise(error: asyncpg.PostgresError) -> str:
+    if error.sqlstate == _DENIED and (found := _SYSTEM_OBJECT.search(str(error.args[0]))):
+        right = "EXECUTE ON FUNCTION" if found[1] == "function" else "SELECT ON"
+        return f"GRANT {right} {found[2]} to the user."
+    return _ADVICE.get(error.sqlstate, "")
 
 
 def is_rolled_back(error: Exception) -> bool:

@@ -65,13 +65,13 @@ async def test_a_primary_with_a_synchronous_standby_is_in_order(check):
     [
         ("synchronous_standby_names", "", "error: PostgreSQL's replication is asynchronous"),
         ("synchronous_commit", "off", "ok: PostgreSQL"),  # The functions set it (test_inherited.py).
-        ("fsync", "off", "warning: fsync is off"),
+        ("fsync", "off", "error: PostgreSQL has fsync = off"),
         ("autovacuum", "off", "warning: autovacuum is off"),
         ("synchronous_standby_names", "absent", "error: commits wait for a synchronous replica"),
         ("synchronous_standby_names", "ANY 2 (*)", "error: commits wait for a synchronous replica"),
-        ("synchronous_standby_names", '2 ("WALreceiver", b)', "error: commits wait for a synchronous replica"),
-        ("synchronous_standby_names", 'FIRST 1 (a, "WALreceiver")', "ok: PostgreSQL"),
-        ("synchronous_standby_names", "a,walreceiver", "ok: PostgreSQL"),
+        ("synchronous_standby_names", '2 ("DB2", b)', "error: commits wait for a synchronous replica"),
+        ("synchronous_standby_names", 'FIRST 1 (a, "DB2")', "ok: PostgreSQL"),
+        ("synchronous_standby_names", "a,db2", "ok: PostgreSQL"),
     ],
 )
 async def test_a_setting_is_judged(database, check, name, value, text):

@@ -113,7 +113,7 @@ def _prepare_one(stack: ExitStack, folder: Path) -> Servers:
 
 
 def _prepare_pair(stack: ExitStack, folder: Path) -> Servers:
-    host = stack.enter_context(run_postgres(syncs=True))
+    host = stack.enter_context(run_postgres())
     url = f"host={host} user=postgres dbname={create_database(host)}"
 
     def remove(addresses: list[int]) -> int:
