@@ -357,9 +357,8 @@ class Storage:
     accept_data_loss: bool = setting(
         False,
         values.switch(),
-        "Allow a store that can lose acknowledged messages: Cassandra that syncs its commit log periodically, "
-        "PostgreSQL with only asynchronous replicas, or SQLite in a folder that a virtual machine shares with its "
-        "host.",
+        "Allow a store that can lose acknowledged messages, such as Cassandra that syncs its commit log periodically, "
+        "PostgreSQL without fsync or with only asynchronous replicas, or SQLite on an unknown FUSE file system.",
     )
     is_testing: bool = setting(
         False,

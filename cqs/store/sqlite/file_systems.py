@@ -5,7 +5,8 @@ The processes of a server share the index of the write-ahead log through a mappe
     over a network                   refused
     a folder of a virtual            a risk that an operator may accept: it keeps to one machine, and suits a trial, but
     machine's host                   databases on it have been damaged under load
-    anything else                    used; that includes other FUSE file systems, such as rootless containers have
+    an unknown FUSE file system      such a risk too: it may be a bucket, whose mount shows only the bucket's name
+    anything else                    used; that includes the FUSE file systems of rootless containers and of disks
 
 Block devices are local, wherever their disk is.
 """
@@ -22,33 +23,39 @@ _NETWORK = re.compile(
     r"|sshfs|rclone|s3fs|goofys|geesefs|mountpoint-s3|gcsfuse|blobfuse2?"
 )
 _HOST_SHARES = re.compile(r"virtiofs|9p|drvfs|fakeowner|grpcfuse|osxfs|vboxsf|vmhgfs(-fuse)?|prl_fs")
+_FUSE, _LOCAL_FUSE = "fuse.", "fuse.fuse-overlayfs"
+_MOVE = "move it to a local disk or a block volume, and name that in data_dir"
 _ESCAPE = re.compile(rb"\\([0-7]{3})")
 
 
 def find_network_fault(folder: Path) -> tuple[str, str] | None:
     """Returns the problem and its remedy if the folder is, or would be created, on a network file system."""
-    if not _NETWORK.fullmatch(kind := read_kind(folder)):
+    if not _NETWORK.fullmatch(kind := read_kind(folder).removeprefix(_FUSE)):
         return None
     return (
         f"The data directory {folder} is on a network file system ({kind}), where SQLite can lose or damage messages",
-        "move it to a local disk or a block volume, and name that in data_dir",
+        _MOVE,
     )
 
 
 def find_risk(folder: Path) -> Risk | None:
-    """Returns the risk if the folder belongs to the host of this virtual machine, as with Docker Desktop and WSL."""
-    if not _HOST_SHARES.fullmatch(kind := read_kind(folder)):
-        return None
-    return Risk(
-        f"The data directory {folder} is shared by the host of this virtual machine ({kind}), where SQLite can lose or "
-        "damage messages",
-        "move it to the virtual machine's own disk, such as a named volume of Docker",
-    )
+    """Returns the risk if the folder belongs to the host of this virtual machine, as with Docker Desktop and WSL, or is
+    on an unknown FUSE file system."""
+    kind = read_kind(folder)
+    name, loss = kind.removeprefix(_FUSE), "where SQLite can lose or damage messages"
+    if _HOST_SHARES.fullmatch(name):
+        return Risk(
+            f"The data directory {folder} is shared by the host of this virtual machine ({name}), {loss}",
+            "move it to the virtual machine's own disk, such as a named volume of Docker",
+        )
+    if kind.startswith(_FUSE) and kind != _LOCAL_FUSE and not _NETWORK.fullmatch(name):
+        return Risk(f"The data directory {folder} is on an unknown FUSE file system ({name}), {loss}", _MOVE)
+    return None
 
 
 def read_kind(folder: Path) -> str:
-    """Returns the type of the file system that has or would have the folder; for FUSE, the name of its program. Returns
-    "" if that is not known."""
+    """Returns the type of the file system that has or would have the folder; for FUSE, "fuse." and the name of its
+    program or its source. Returns "" if that is not known."""
     try:
         lines = MOUNTS.read_bytes().splitlines()
     except OSError:
@@ -66,4 +73,4 @@ def read_kind(folder: Path) -> str:
 def _name_kind(kind: str, source: str) -> str:
     if (kind, source) == ("9p", "none"):  # The sandbox gVisor shows every local file system so.
         return ""
-    return source if kind == "fuse" else kind.removeprefix("fuse.")
+    return _FUSE + source if kind == "fuse" else kind

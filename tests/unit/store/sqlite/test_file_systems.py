@@ -60,6 +60,15 @@ async def test_a_folder_of_a_virtual_machines_host_needs_the_operators_consent(m
     ]
 
 
+@pytest.mark.parametrize("system", ["fuse my-bucket", "fuse ext4", "fuse /dev/fuse", "fuse.newfs my-bucket"])
+async def test_an_unknown_fuse_file_system_needs_the_operators_consent(mount, tmp_path, system):
+    mount(tmp_path, system)
+
+    with pytest.raises(CannotStart, match=r"unknown FUSE file system.*local disk.*accept_data_loss"):
+        await build_backend(tmp_path).check_start()
+    await build_backend(tmp_path, accept_data_loss=True).check_start()
+
+
 @pytest.mark.parametrize(
     "system", ["xfs /dev/rbd0", "overlay overlay", "fuse.fuse-overlayfs fuse-overlayfs", "fuseblk /dev/sdb1", "9p none"]
 )
