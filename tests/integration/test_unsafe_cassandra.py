@@ -9,6 +9,7 @@ import pytest
 
 from cqs.store.cassandra import schema, sentinels
 from cqs.store.cassandra.keyspace_watch import CHECK_S
+from deploy.cluster import jars
 from tests.contract.cassandra.home import ask
 from tests.integration.doctor_case import doctor
 from tests.integration.pair import run
@@ -115,6 +116,14 @@ def test_a_keyspace_that_skips_the_commit_log_degrades_a_node_and_is_refused(opt
 
     (error,) = list_errors(*flags)
     assert "durable_writes = false" in error and error in refused("--port", "0", *flags)[1]
+
+
+def test_direct_io_is_refused_on_an_early_cassandra_5(tmp_path, monkeypatch):
+    monkeypatch.setattr(jars, "VERSION", "5.0.4")
+    with Ring(tuning=Tuning(is_brief=True, settings=("commitlog_disk_access_mode: auto",))) as ring:
+        code, told = run({}, "schema", "apply", "--cassandra", f"{ring.nodes[0].address}:{ring.port}")
+
+    assert (code, "commitlog_disk_access_mode: auto" in told, "5.0.5" in told) == (1, True, True)
 
 
 def test_one_periodic_node_of_three_is_refused_and_the_keyspace_gets_three_copies(tmp_path):

@@ -1,8 +1,12 @@
 """What the answers of a ring's nodes say about its durability, and how many copies a new keyspace gets."""
 
+from unittest.mock import Mock
+
+import pytest
+
 from cqs.errors import StoreUnavailable
 from cqs.store.cassandra import Options
-from cqs.store.cassandra.durability import assess_nodes
+from cqs.store.cassandra.durability import assess_nodes, read_risks
 from cqs.store.cassandra.schema import choose_copies
 
 
@@ -28,6 +32,28 @@ def test_a_setting_that_is_hidden_is_a_risk():
 
     assert denied.remedy == "GRANT SELECT ON system_views.settings TO 'cqs'"
     assert unreported.problem == "Cassandra at 10.0.0.2 does not report its commitlog_sync"
+
+
+@pytest.mark.parametrize(
+    ("version", "mode", "is_risk"),
+    [
+        *((version, "direct", True) for version in ("5.0-rc2", "5.0.0", "5.0.4", "5.0.4-SNAPSHOT")),
+        *((version, "direct", False) for version in ("5.0.5", "5.0.10", "5.0.41", "6.0")),
+        ("5.0.2", "auto", True),
+        ("5.0.2", "legacy", False),
+        ("4.1.3", None, False),
+    ],
+)
+async def test_direct_io_is_a_risk_in_the_versions_that_do_not_sync_it(version, mode, is_risk):
+    async def ask_each(cql, *_):
+        settings = [("commitlog_sync", "batch"), *([("commitlog_disk_access_mode", mode)] if mode else [])]
+        answers = ([(version,)], [("5.0.9",)]) if "release_version" in cql else (settings, settings)
+        return dict(zip(("10.0.0.1", "10.0.0.2"), answers, strict=True))
+
+    risks = await read_risks(Mock(ask_each=ask_each, skips_commit_log=False), Options(), ["dc1"])
+
+    problem = f"Cassandra at 10.0.0.1 has commitlog_disk_access_mode: {mode}"
+    assert [risk.problem.partition(",")[0] for risk in risks] == [problem] * is_risk
 
 
 def test_each_data_centre_gets_up_to_three_copies():
