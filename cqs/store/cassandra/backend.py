@@ -65,6 +65,7 @@ class CassandraBackend(Backend):
         self._keyspace = KeyspaceWatch(self.store, self._options)
         ask = partial(repair_history.ask_one_replica, self.store.session)
         self._repairs = RepairWatch(self.store, clock, partial(repair_history.read_status, ask, self._options.keyspace))
+        self.store.tombstones.get_repair = lambda: self._repairs.status
 
     async def open_identities(self) -> IdentityStore:
         return CassandraIdentities(self.store.session)

@@ -13,11 +13,13 @@ A queue with more than FEW tombstones in a partition is called busy. The gaps of
 next leader goes on from there. Their stamp is the time at which their scan began.
 """
 
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import NamedTuple
 
 from cachetools import LRUCache
 
+from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.model.queue import Queue
 from cqs.store.cassandra import revisits
 from cqs.store.cassandra.addresses import END_AT, TTL_S_MAX, Range, at_of_ms
@@ -67,6 +69,9 @@ class DeepScans:
         node made the last scan, no full look is due, and few messages have come and gone since."""
         await self.time.look()
         now_ms, oldest_at, own = self.time.now_ms(), self._find_oldest_at(queue), self._finished.get(queue.storage_id)
+        if await self._find_busy_at(queue, oldest_at) < END_AT:
+            with suppress(StoreUnavailable, OutcomeUnknown):  # Until the next scan does it, reads are only shorter.
+                await self.tombstones.trim(queue.storage_id)
         busy_at = await self._find_busy_at(queue, oldest_at)
         last = await self._find_last(queue, is_busy=busy_at < END_AT)
         is_own, last_ms = own is not None and own.gaps is last, last.stamp_ms or now_ms

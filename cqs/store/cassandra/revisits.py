@@ -11,7 +11,7 @@ A message is then found within about as long as it was late, and within FULL_MIN
 A busy queue has too many tombstones for that. There, a stretch is read again only when it reaches certain ages:
 
     ░░░░░░▒▒░░░░░░░░░░░░░░▒▒░░░░░░░░░░░▒▒░░░░░░░░▒▒░░░░▒▒░░░░░░    ▒ read again
-       each day        192 min       24 min    3 min  90 s
+       each day        256 min       24 min    3 min  90 s
 
 A message is then found at the next of these ages, or shortly before its retention ends.
 """
@@ -22,9 +22,9 @@ MINUTE_MS, DAY_MS = 60_000, 86_400_000
 LOOK_BACK_PERIODS = 4
 FULL_MINUTES = 64
 """How often a scan looks back all the way."""
-AGES_MS = (90_000, 3 * MINUTE_MS, 24 * MINUTE_MS, 192 * MINUTE_MS, *range(DAY_MS, TTL_S_MAX * 1_000, DAY_MS))
+AGES_MS = (90_000, 3 * MINUTE_MS, 24 * MINUTE_MS, 256 * MINUTE_MS, *range(DAY_MS, TTL_S_MAX * 1_000, DAY_MS))
 """The ages at which a stretch of a busy queue is read again. The first two are for a replica that restarts. The fourth
-comes after the three hours for which Cassandra keeps hints."""
+comes after the four hours of gc_grace (schema.cql), for which Cassandra can still deliver a hint."""
 
 
 def is_full_look_due(last_ms: int, now_ms: int) -> bool:

@@ -13,8 +13,9 @@
 --     identities, queues, topics, news and meta (cqs/store/cassandra/purging.py). Their tombstones stay until an
 --     incremental repair has brought them to every replica. What a replica brings back in the other tables has expired
 --     or does no harm.
---   * gc_grace, the least time for which a tombstone stays, is 4 hours: longer than hints live (3 h by default), and
---     short enough that a partition carries the tombstones of hours and not of days. Shorter ones are explained below.
+--   * gc_grace, the least time for which a tombstone stays, is 4 hours. A hint lives just as long. That is more than the
+--     3 hours for which Cassandra collects hints by default, and short enough that a partition carries the tombstones
+--     of hours and not of days. Shorter ones are explained below.
 --   * No TimeWindowCompactionStrategy: deletes would land in today's window, and never meet their messages.
 --     UnifiedCompactionStrategy with parameter N is between tiered and leveled: a tombstone meets its message after few
 --     compactions, at a write amplification that a queue can bear.

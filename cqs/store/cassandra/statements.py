@@ -165,7 +165,7 @@ FIND_RECEIVES = _read(
 DROP_RECEIVES = _write("DELETE FROM receives USING TIMESTAMP ? WHERE queue_id = ? AND row = ?")
 
 SAVE_SAMPLE = _write(
-    "UPDATE receives USING TTL ? SET receive_count = 0"
+    "UPDATE receives USING TTL ? AND TIMESTAMP ? SET receive_count = 0"
     " WHERE queue_id = ? AND row = -1 AND at = ? AND incarnation = ? AND number = 0"
 )
 """Records one of the deleted messages by which the number of tombstones is estimated."""

@@ -61,10 +61,11 @@ class CassandraStore:
         self.messages = Messages(self.session, self.partitions, late, clock)
         self.damage = self.messages.damage
         self.rescans = Rescans(clock)
-        count, tombstones = options.partition_count, Tombstones(self.session, clock, options)
+        self.tombstones = Tombstones(self.session, clock, options)
+        count = options.partition_count
         known = KnownGaps(StoredGaps(self.session, count, OF_ALL_SCANS), clock, time)
-        deep = DeepScans(StoredGaps(self.session, count, OF_DEEP_SCANS), time, tombstones, self.rescans)
-        reader = Reader(self.session, tombstones, clock)
+        deep = DeepScans(StoredGaps(self.session, count, OF_DEEP_SCANS), time, self.tombstones, self.rescans)
+        reader = Reader(self.session, self.tombstones, clock)
         self.scanner = Scanner(reader, self.messages, late, known, deep, self.chores, count)
         self.lease_rows = Leases(self.session, self.partitions, clock, time)
         self.keeper = LeaseCache(clock, self.messages.existing, self.lease_rows.write_ended)

@@ -227,7 +227,7 @@ class TestAge(OnCassandra):
         assert sum(traffic.passed) < len(traffic.deleted) / 2
 
     @pytest.mark.parametrize(
-        ("late_minutes", "found_minutes"), [(2, 4), (20, 30), (180, 202), (1_500, 2_890), (5_700, 5_740)]
+        ("late_minutes", "found_minutes"), [(2, 4), (20, 30), (239, 266), (1_500, 2_890), (5_700, 5_740)]
     )
     async def test_a_late_write_among_tombstones_is_found_while_leaders_change(
         self, store, queue, make, clock, home, traffic, late_minutes, found_minutes
@@ -373,19 +373,53 @@ class TestAge(OnCassandra):
         assert await sweep(leader, queue) == await sweep(store, queue) == await held(leader, queue) == kept
         await home.close()
 
-    async def test_samples_last_as_long_as_tombstones(self, queue, home, traffic) -> None:
-        await ask(home.options, "ALTER TABLE messages WITH gc_grace_seconds = 172800")
-        await traffic.step()
+    @pytest.mark.parametrize(
+        ("repair", "grace_h", "ttl_h"),
+        [
+            (RepairStatus(is_needed=False), 4, 4),
+            (RepairStatus(is_needed=False), 72, 72),
+            (RepairStatus(problem="Denied."), 4, 48),
+            (RepairStatus(), 4, 28 * 24),
+        ],
+    )
+    async def test_samples_last_as_long_as_tombstones(self, store, queue, home, traffic, repair, grace_h, ttl_h):
+        store.tombstones.get_repair = lambda: repair
+        await ask(home.options, f"ALTER TABLE messages WITH gc_grace_seconds = {grace_h * 3_600}")
+        try:
+            await traffic.step()
+        finally:
+            await ask(home.options, "ALTER TABLE messages WITH gc_grace_seconds = 14400")
 
         query = f"SELECT TTL(receive_count) FROM receives WHERE queue_id = {queue.storage_id} AND row = -1"
-        assert {round(ttl_s / 3_600) for (ttl_s,) in await ask(home.options, query)} == {48}
+        assert {round(ttl_s / 3_600) for (ttl_s,) in await ask(home.options, query)} == {ttl_h}
+
+    async def test_sweeps_keep_a_sample_until_it_is_repaired_and_past_gc_grace(self, store, queue, clock, traffic):
+        async def sweep_samples(repaired_ms: int | None) -> list[int]:
+            store.tombstones.get_repair = lambda: RepairStatus(since_ms=repaired_ms)
+            await sweep(store, queue)
+            return [at for (at,) in await store.session.read(cql.READ_SAMPLES, (queue.storage_id, 0, 1_000))]
+
+        await traffic.step()
+        clock.advance_ms(30 * MINUTE_MS)
+        between_ms = clock.now_ms()
+        await traffic.step()
+        samples = await sweep_samples(None)
+        later = [at for at in samples if at >= at_of_ms(between_ms)]
+        assert 0 < len(later) < len(samples)
+        assert await sweep_samples(clock.now_ms()) == samples
+
+        clock.advance_ms(300 * MINUTE_MS)
+        assert await sweep_samples(None) == samples
+        assert await sweep_samples(between_ms) == later
+        assert await sweep_samples(clock.now_ms()) == []
 
     @pytest.mark.extended
     async def test_expired_samples_are_no_tombstones(self, store, queue, make, home) -> None:
         alter = "ALTER TABLE {} WITH gc_grace_seconds = {}".format
         await ask(home.options, alter("messages", 1), alter("receives", 1))
+        store.tombstones.get_repair = lambda: RepairStatus(is_needed=False)
         try:
-            await store.scanner.reader.tombstones.record(queue.storage_id, [make.address() for _ in range(1_500)])
+            await store.tombstones.record(queue.storage_id, [make.address() for _ in range(1_500)])
             await asyncio.sleep(3)  # Cassandra's clock can't be advanced.
 
             assert await store.session.read(cql.READ_SAMPLES, (queue.storage_id, 0, 10)) == []
