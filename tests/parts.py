@@ -6,7 +6,7 @@ PARTS = {
     "drills-nodes": r"drills/test_drills\.py.*2 nodes",
     "drills-datacenters": r"drills/test_(datacenters|partition|topics|webhooks)\.py",
     "drills-pair": r"drills/test_(pair|unnoticed)\.py",
-    "drills-rings": r"drills/test_(rings|maintenance|repair_age|missed_repair)\.py",
+    "drills-rings": r"drills/test_(rings|maintenance|repair_age|missed_repair|late_repair)\.py",
     "drills-overload": r"drills/test_overload\.py",
     "drills-delivery": r"drills/test_(delivery|lost_redis|rate|slow_fifo|slow_redis)\.py",
     "drills": r"drills/|soak/|crash/",

@@ -63,6 +63,8 @@ class RepairStatus(msgspec.Struct, frozen=True, kw_only=True):
             text = f"The last complete repair of table {self.table} began {age} ago."
         if self.assess(now_ms) is not Level.OK:
             text += " Until the next one, its deletes take disk space and slow down reads."
+        elif not self.is_since_creation:
+            return text  # Our own job runs a full repair before a late incremental one.
         return f"{text} Its full repairs do not count, only incremental ones." if self.has_full else text
 
 

@@ -85,7 +85,7 @@ def _repair_regularly(nodes: list[Node]) -> None:
         time.sleep(_REPAIR_S)
         try:
             for node in nodes:
-                node.run_nodetool("repair", "--partitioner-range", "cqs")
+                node.repair("cqs")
         except (CassandraFailed, subprocess.TimeoutExpired) as error:
             print(f"the repair is left to its next round: {error}", file=sys.stderr, flush=True)
 

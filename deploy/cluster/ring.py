@@ -36,6 +36,7 @@ JOIN_S = 120
 CONNECT_S = 30
 STOP_S = 20
 NODETOOL_S = 300
+REPAIR_SCRIPT = Path(__file__).parents[1] / "systemd" / "cqs-repair.sh"
 TIMER_SLACK_NS = 1_000_000
 """Cassandra's idle workers look for work between sleeps of microseconds. Where nodes share cores, that takes over half
 of their CPU, unless the kernel may extend those sleeps."""
@@ -140,14 +141,22 @@ class Node(Process):
 
     def run_nodetool(self, *words: str) -> str:
         """Returns the command's output. The node needs `Tuning.has_jmx`. Raises CassandraFailed, TimeoutExpired."""
+        return self._run(f"nodetool {' '.join(words)}", [*self._build_nodetool(), *words])
+
+    def repair(self, keyspace: str) -> str:
+        """Runs the shipped repair job on this node, like `run_nodetool`."""
+        return self._run(REPAIR_SCRIPT.name, ["sh", str(REPAIR_SCRIPT), keyspace, *self._build_nodetool()])
+
+    def _build_nodetool(self) -> list[str]:
         command = [java.find_program(), "-Xmx128m", "-XX:TieredStopAtLevel=1", *java.read_options()]
         command += [f"-Duser.home={self.folder}", f"-Dlogback.configurationFile={SERVICES / 'logback.xml'}"]
         command += ["-cp", jars.class_path(), "org.apache.cassandra.tools.NodeTool"]
-        command += ["--host", "127.0.0.1", "--port", str(self._jmx_port), *words]
+        return [*command, "--host", "127.0.0.1", "--port", str(self._jmx_port)]
+
+    def _run(self, name: str, command: list[str]) -> str:
         done = subprocess.run(command, capture_output=True, text=True, timeout=NODETOOL_S, check=False)
         if done.returncode:
-            output = done.stdout[-1_500:] + done.stderr[:1_500]
-            raise CassandraFailed(f"nodetool {' '.join(words)} failed on {self.address}: {output}")
+            raise CassandraFailed(f"{name} failed on {self.address}: {done.stdout[-1_500:]}{done.stderr[:1_500]}")
         return done.stdout
 
     def stop(self, seconds: float = STOP_S) -> None:

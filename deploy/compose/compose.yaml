@@ -19,10 +19,11 @@ x-cassandra: &cassandra
     - bash
     - -c
     - >-
-      while sleep $$((300 + RANDOM % 600)); do nodetool repair --partitioner-range cqs && sleep 6600; done &
+      while sleep $$((300 + RANDOM % 600)); do sh /cqs-repair.sh cqs nodetool && sleep 6600; done &
       sed -i -e 's/^commitlog_sync: .*/commitlog_sync: batch\npaxos_variant: v2/'
       -e '/^commitlog_sync_period: /d' -e '/^paxos_variant: /d' /opt/cassandra/conf/cassandra.yaml
       && exec docker-entrypoint.sh cassandra -f
+  configs: [{source: repair, target: /cqs-repair.sh}]
   environment: &cassandra-environment
     CASSANDRA_CLUSTER_NAME: cqs
     CASSANDRA_DC: dc1
@@ -123,6 +124,9 @@ services:
       - ./prometheus.yml:/etc/prometheus/prometheus.yml:ro
       - ../prometheus/alerts.yml:/etc/prometheus/alerts.yml:ro
     restart: unless-stopped
+
+configs:
+  repair: {file: ../systemd/cqs-repair.sh}
 
 volumes:
   # A node notes there which keyspace it has served, and so refuses one that was lost.

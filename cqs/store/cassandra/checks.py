@@ -112,11 +112,14 @@ def assess_repair(status: RepairStatus, options: Options, now_ms: int) -> Findin
     elif status.problem:
         to_do = "check that the Cassandra nodes are up (nodetool status), and that each of them is repaired"
     elif status.has_full:
-        to_do = f"schedule incremental repairs of {options.keyspace}: leave out --full, or change Reaper's schedule"
+        to_do = (
+            f"follow a full repair of {options.keyspace} with incremental ones: see why cqs-repair.sh fails, or in "
+            "your own schedule leave out --full"
+        )
     else:
         to_do = (
-            f"run nodetool repair --partitioner-range {options.keyspace} on every Cassandra node, and schedule it: "
-            "see Repair in docs/guides/cluster.md"
+            f"run cqs-repair.sh for {options.keyspace} on every Cassandra node, and schedule it: see Repair in "
+            "docs/guides/cluster.md"
         )
     return Finding(level, "repair", status.describe(now_ms), "" if level is Level.OK else to_do)
 

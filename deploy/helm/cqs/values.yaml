@@ -77,8 +77,8 @@ cluster:
     # A Secret whose key jmx-password holds "USER PASSWORD". Empty: the name of the Service, followed by -repair.
     secretName: ""
     schedule: "0 */2 * * *"
-    # A round that hangs must not keep the next from starting.
-    deadlineSeconds: 7000
+    # A round that hangs must not keep the next from starting. The time must suffice for a full repair of every node.
+    deadlineSeconds: 21600
     image: cassandra:5.0
 
 audit:

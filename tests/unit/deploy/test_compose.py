@@ -174,15 +174,15 @@ def test_prometheus_reads_its_configuration(tmp_path: Path) -> None:
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-def test_each_cassandra_node_starts_and_repairs_as_the_manual_says_and_sooner_after_a_failure(
+def test_each_cassandra_node_starts_and_repairs_regularly_and_sooner_after_a_failure(
     services: dict[str, Any], tmp_path: Path
 ) -> None:
-    (repair,) = re.findall(r"^nodetool repair .*", (ROOT / "docs/guides/cluster.md").read_text(), re.MULTILINE)
+    repair = "/cqs-repair.sh cqs nodetool"
     (command,) = {tuple(services[f"cassandra-{number}"]["command"]) for number in (1, 2, 3)}
     stand_ins = {
         "sed": "",
         "docker-entrypoint.sh": 'echo "$@" >&2',
-        "nodetool": 'echo nodetool "$@"; test -e failed || { : > failed; exit 1; }',
+        "sh": 'echo "$@"; test -e failed || { : > failed; exit 1; }',
         "sleep": 'test -e rested && exit 1; echo "$1"; test "$1" -lt 900 || : > rested',
     }
     for name, script in stand_ins.items():

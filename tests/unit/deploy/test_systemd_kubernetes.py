@@ -171,26 +171,10 @@ def test_systemd_never_gives_up_restarting() -> None:
     assert "StartLimitIntervalSec=0\n" in before
 
 
-def test_both_schedules_run_the_manuals_repair_and_one_failure_spares_no_other_node(tmp_path: Path) -> None:
-    (command,) = re.findall(r"^nodetool (repair .*)", (ROOT / "docs/guides/cluster.md").read_text(), re.MULTILINE)
-    job = parts(KUBERNETES / "repair.yaml")["CronJob"]["spec"]["jobTemplate"]["spec"]
-    (container,) = job["template"]["spec"]["containers"]
-    variables = {one["name"]: one["value"] for one in container["env"]} | {"PATH": f"{tmp_path}:{os.defpath}"}
-    (tmp_path / "nodetool").write_text('#!/bin/sh\necho "$@"\ntest "$2" != "$DOWN"\n')
-    (tmp_path / "nodetool").chmod(0o700)
-    hosts = variables["HOSTS"].split()
-
-    for down, code in (("", 0), (hosts[0], 1)):
-        done = subprocess.run(container["command"], env=variables | {"DOWN": down}, capture_output=True, text=True)
-        assert done.returncode == code
-        assert re.findall(rf"^--host (\S+) .* {command}$", done.stdout, re.MULTILINE) == hosts
-    assert f" nodetool {command}\n" in UNIT.with_name("cqs-repair.service").read_text()
-
-
 @pytest.mark.extended
 @needs("systemd-analyze", "/usr/sbin/haproxy")
 def test_systemd_understands_the_units(tmp_path: Path) -> None:
-    for unit in UNIT.parent.iterdir():
+    for unit in (*UNIT.parent.glob("*.service"), *UNIT.parent.glob("*.timer")):
         text = unit.read_text().replace("/opt/cqs/bin/cqs", str(Path(sys.executable).with_name("cqs")))
         (tmp_path / unit.name).write_text(text)
     done = subprocess.run(

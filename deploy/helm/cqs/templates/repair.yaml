@@ -32,10 +32,13 @@ spec:
                 - sh
                 - -c
                 - |
+                  repair() (
+                    {{- .Files.Get "repair.sh" | trimPrefix "#!/bin/sh" | replace "\n\n" "\n" | trim | nindent 20 }}
+                  )
                   failed=0
                   for host in ${HOSTS:?}; do
-                    nodetool --host "$host" --username {{ $repair.user }} --password-file /etc/cqs-repair/jmx-password \
-                      repair --partitioner-range "${KEYSPACE:?}" || failed=1
+                    repair "${KEYSPACE:?}" nodetool --host "$host" \
+                      --username {{ $repair.user }} --password-file /etc/cqs-repair/jmx-password || failed=1
                   done
                   exit $failed
               env:

@@ -5,14 +5,18 @@ from collections.abc import Sequence
 from datetime import UTC, datetime
 from functools import partial
 from itertools import pairwise
+from pathlib import Path
 from typing import Any
 from uuid import UUID
 
 import pytest
 from cassandra.util import uuid_from_time
 
+from cqs.config import Config
+from cqs.config.settings import Backends, Storage
 from cqs.errors import StoreUnavailable
 from cqs.store.cassandra import Options, repair_history
+from cqs.store.cassandra.backend import CassandraBackend
 from cqs.store.cassandra.checks import assess_repair
 from cqs.store.cassandra.purging import OPTION, TABLES
 from cqs.store.cassandra.repair_history import PAGE_ROWS, read_status
@@ -230,6 +234,17 @@ async def test_one_of_many_nodes_reads_for_all_and_a_reading_that_is_not_renewed
 
     assert readers == [0, 1]
     assert watches[1].status.assess(clock.now_ms()) == "warning"
+
+
+def test_a_full_repair_before_a_recent_incremental_one_is_not_mentioned() -> None:
+    assert "full" not in RepairStatus(table="messages", since_ms=NOW_MS, has_full=True).describe(NOW_MS)
+
+
+def test_the_samples_of_tombstones_go_by_the_watched_repairs(tmp_path: Path) -> None:
+    config = Config(storage=Storage(data_dir=str(tmp_path)), backends=Backends(cassandra=("127.0.0.1",)))
+    backend = CassandraBackend(config, ManualClock())
+
+    assert backend.store.tombstones.get_repair() == backend.report().repair
 
 
 async def test_the_doctor_says_what_to_change_where_all_repairs_are_full() -> None:
