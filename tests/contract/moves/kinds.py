@@ -7,10 +7,11 @@ from enum import Flag, auto
 from cqs.model import ids
 from cqs.model.queue import Queue, Redrive
 from cqs.service import queues
+from cqs.service.topics import kept
 from tests.contract.moves.site import OTHER_ACCOUNT, Site
 from tests.support.engine import ACCOUNT
-from tests.support.waiting import until
-from tests.unit.service.moves.dead_letters import running
+from tests.support.moves import finish
+from tests.unit.service.topics.publishing import create_topic, subscribe
 
 TENANT = "acme"
 """All messages have groups of this tenant."""
@@ -33,20 +34,34 @@ class Rule(Flag):
     """A move that leaves a chosen message behind fails."""
     OVERFILLS = auto()
     """The move passes the target's `cqs:max-messages`."""
+    TASK = auto()
+    """The move is a task, which is listed, runs alone on its source, and stops at a full target."""
 
 
 @dataclass(frozen=True, slots=True)
 class Kind:
     """`move` returns whether the move has reported success. With `is_to_other_account`, the target has the source's
-    name, in the other account. With `is_of_pools`, both are pools."""
+    name, in the other account. With `is_of_pools`, both are pools. With `is_of_kept_copies`, the source is the queue in
+    which a topic keeps the copies for the target."""
 
     name: str
     move: Callable[[Site, Queue, Queue], Awaitable[bool]]
     rules: Rule
     is_to_other_account: bool = False
     is_of_pools: bool = False
+    is_of_kept_copies: bool = False
+
+    @property
+    def has_consumers(self) -> bool:
+        """Whether the move is a task that a consumer of its source can get in the way of."""
+        return Rule.TASK in self.rules and not self.is_of_kept_copies
 
     async def create_source(self, site: Site, *, is_ordered: bool, tags=None, **settings) -> Queue:
+        if self.is_of_kept_copies:
+            topic = await create_topic(site.bench, "news" + ".fifo" * is_ordered)
+            subscription = await subscribe(site.bench, topic, "target" + ".fifo" * is_ordered)
+            holder = await kept.find_or_create(site.bench.engine, topic, subscription)
+            return await queues.change_settings(site.bench.engine, holder, settings)
         return await self._create(site, "source", ACCOUNT, is_ordered, tags, settings)
 
     async def create_target(self, site: Site, *, is_ordered: bool, tags=None, **settings) -> Queue:
@@ -91,10 +106,33 @@ async def archive(site: Site, source: Queue, target: Queue) -> bool:
 
 async def redrive(site: Site, source: Queue, target: Queue, *options: str) -> bool:
     await site.create(source.name.replace("source", "failing"), redrive=Redrive(source.arn, 1))
-    started = await site.shell.run("redrive", source.name, "--to", target.name, *options)
-    async with running(site.bench):
-        await until(lambda: not site.bench.engine.moves.active())
-    return started.exit_code == 0
+    return await _run_task(site, source.name, "--to", target.name, *options)
+
+
+async def _run_task(site: Site, *arguments: str) -> bool:
+    started = await site.shell.run("redrive", *arguments)
+    return not started.exit_code and (await finish(site.bench.engine, started.stdout.strip())).status == "COMPLETED"
+
+
+async def _subscribe(site: Site, source: Queue, target: Queue) -> str:
+    """Makes the source the dead-letter queue of the target's subscription. Returns the topic's name."""
+    topic = await create_topic(site.bench, source.name.replace("source", "news"))
+    await subscribe(site.bench, topic, target.name, dead_letters=source.name)
+    return topic.name
+
+
+async def redrive_to_subscribers(site: Site, source: Queue, target: Queue) -> bool:
+    await _subscribe(site, source, target)
+    return await _run_task(site, source.name)
+
+
+async def redrive_dead_letters(site: Site, source: Queue, target: Queue) -> bool:
+    topic = await _subscribe(site, source, target)
+    return (await site.shell.run("topic", "redrive", topic, target.name, "--dead-letters")).exit_code == 0
+
+
+async def redrive_kept_copies(site: Site, source: Queue, target: Queue) -> bool:
+    return (await site.shell.run("topic", "redrive", source.tags["topic"], target.name)).exit_code == 0
 
 
 async def redrive_selected(site: Site, source: Queue, target: Queue) -> bool:
@@ -108,13 +146,17 @@ async def resend(site: Site, source: Queue, target: Queue) -> bool:
 
 
 _KEEPS = Rule.ORDER | Rule.ENCRYPTION
+_REDRIVES = _KEEPS | Rule.FIXED | Rule.TASK
 KINDS = (
-    Kind("import", export_and_import, ~Rule(0), is_to_other_account=True),
-    Kind("migrate", migrate, ~Rule(0), is_to_other_account=True),
-    Kind("move-tenant", move_tenant, ~Rule(0), is_to_other_account=True, is_of_pools=True),
+    Kind("import", export_and_import, ~Rule.TASK, is_to_other_account=True),
+    Kind("migrate", migrate, ~Rule.TASK, is_to_other_account=True),
+    Kind("move-tenant", move_tenant, ~Rule.TASK, is_to_other_account=True, is_of_pools=True),
     Kind("dead letter", dead_letter, _KEEPS | Rule.OVERFILLS),
     Kind("archive", archive, _KEEPS | Rule.OVERFILLS),
-    Kind("redrive", redrive, _KEEPS),
-    Kind("selective redrive", redrive_selected, _KEEPS),
+    Kind("redrive", redrive, _REDRIVES),
+    Kind("selective redrive", redrive_selected, _REDRIVES),
+    Kind("redrive to subscribers", redrive_to_subscribers, _REDRIVES),
+    Kind("a subscription's dead letters", redrive_dead_letters, _REDRIVES),
+    Kind("kept copies", redrive_kept_copies, _REDRIVES, is_of_kept_copies=True),
     Kind("resend", resend, _KEEPS),
 )

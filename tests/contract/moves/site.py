@@ -17,6 +17,8 @@ from cqs.model.queue import Queue, QueueName
 from cqs.model.sharding.shard import shard_of
 from cqs.service import queues, revisibility
 from cqs.service.engine import Tuning
+from cqs.service.message_rules import MessageInput
+from cqs.service.send import send
 from cqs.store.identity import MemoryIdentities
 from cqs.store.interface import Store
 from cqs.telemetry.metrics.timed import wrapped
@@ -54,6 +56,12 @@ class Site:
         """Returns the queue as it is now."""
         return self.bench.engine.registry.get(queue.key)
 
+    async def send(self, queue: Queue, *bodies: str, group: str) -> None:
+        """Sends the bodies one by one, with the sender that a topic's copies have."""
+        for body in bodies:
+            dedup_id = str(random.getrandbits(64)) if queue.settings.is_fifo else None
+            await send(self.bench.engine, queue, MessageInput(body, group=group, dedup_id=dedup_id), ACCOUNT)
+
     async def drain(self, queue: Queue) -> list[str]:
         """Receives and deletes what is due. Returns the bodies."""
         await revisibility.reveal(self.bench.engine, shard_of(queue))
@@ -89,7 +97,7 @@ async def open_site(raw: Store, clock, redis=None, **parts) -> AsyncIterator[Sit
 
 def silence_logs(monkeypatch) -> None:
     """A server in this process would log into the output of a command."""
-    for module in ("telemetry.changes.log", "auth.key_ring"):
+    for module in ("telemetry.changes.log", "auth.key_ring", "service.moves.runner"):
         monkeypatch.setattr(f"cqs.{module}._log", structlog.wrap_logger(structlog.ReturnLogger()))
 
 

@@ -8,12 +8,15 @@ import pytest
 from cqs.cli.commands import retrying
 from cqs.errors import AccessDenied
 from cqs.model import limits
+from cqs.model.message_filter import EVERYTHING
 from cqs.model.queue import Queue
 from cqs.service import import_messages, queues, visibility
 from cqs.service.message_rules import MessageInput
+from cqs.service.moves import tasks
 from cqs.util.moment import write_moment
 from tests.contract.moves.kinds import KINDS, TENANT, TEXT, Rule, archive
 from tests.contract.moves.site import OTHER_ACCOUNT, Site, silence_logs
+from tests.support.moves import finish_awaited_tasks
 from tests.support.shell import Shell
 
 MINUTE_MS, HOUR_MS, DAY_MS = 60_000, 3_600_000, 86_400_000
@@ -64,6 +67,7 @@ class MovesContract:
         monkeypatch.setenv("TO_AWS_SECRET_ACCESS_KEY", "any")
         monkeypatch.setattr(retrying, "WAIT_S_MAX", 0)
         silence_logs(monkeypatch)
+        finish_awaited_tasks(monkeypatch)
 
     @obeying(Rule.ORDER)
     async def test_each_group_keeps_its_order(self, site, kind):
@@ -73,7 +77,7 @@ class MovesContract:
         )
         texts = list_texts(14)
         for number, text in enumerate(texts):
-            await site.bench.send(source, text, group=f"{TENANT}/{number % 2}")
+            await site.send(source, text, group=f"{TENANT}/{number % 2}")
 
         assert await kind.move(site, source, target)
 
@@ -85,7 +89,7 @@ class MovesContract:
     async def test_an_encrypted_message_stays_encrypted_in_queues_that_do_not_ask(self, site, kind, source_asks):
         source = await kind.create_source(site, is_ordered=False, **ASKS)
         target = await kind.create_target(site, is_ordered=False)
-        await site.bench.send(source, *list_texts(2), group=GROUP)
+        await site.send(source, *list_texts(2), group=GROUP)
         if source_asks == "no longer":
             source = await queues.change_settings(site.bench.engine, source, {"is_sse_managed": False})
             assert not source.settings.asks_for_encryption
@@ -102,7 +106,7 @@ class MovesContract:
     async def test_a_plain_message_is_encrypted_if_its_target_asks(self, site, kind, target_asks):
         source = await kind.create_source(site, is_ordered=False)
         target = await kind.create_target(site, is_ordered=False, is_sse_asked=target_asks)
-        await site.bench.send(source, TEXT, group=GROUP)
+        await site.send(source, TEXT, group=GROUP)
 
         assert await kind.move(site, source, target)
 
@@ -114,10 +118,10 @@ class MovesContract:
         source = await kind.create_source(site, is_ordered=False)
         target = await kind.create_target(site, is_ordered=False, retention_ms=HOUR_MS)
         clock, texts = site.bench.clock, list_texts(12)
-        await site.bench.send(source, *texts[:10], group=GROUP)
+        await site.send(source, *texts[:10], group=GROUP)
         clock.advance_ms(DAY_MS)
         middle = write_moment(clock.now_ms(), UTC)
-        await site.bench.send(source, *texts[10:], group=GROUP)
+        await site.send(source, *texts[10:], group=GROUP)
         clock.advance_ms(DAY_MS)
 
         assert await kind.move(site, source, target)
@@ -159,7 +163,7 @@ class MovesContract:
         source = await kind.create_source(site, is_ordered=is_ordered, tags={"cqs:backoff": "1h"})
         target = await kind.create_target(site, is_ordered=is_ordered, delay_ms=delay_ms)
         bench, texts = site.bench, list_texts(3)
-        await bench.send(source, *texts, group=GROUP)
+        await site.send(source, *texts, group=GROUP)
         (failed,) = await bench.receive(source, count_max=1)
         await visibility.change(bench.engine, source, failed.handle, 0)
 
@@ -181,7 +185,7 @@ class MovesContract:
             for account in (site.shell.account, OTHER_ACCOUNT)
         ]
         await store_delayed(site, pools[0], f"{TEXT} 1", MINUTE_MS)
-        await site.bench.send(pools[0], f"{TEXT} 0", group=GROUP)
+        await site.send(pools[0], f"{TEXT} 0", group=GROUP)
         site.bench.clock.advance_ms(HOUR_MS)
         await site.lose_cache(pools[0])
 
@@ -195,10 +199,8 @@ class MovesContract:
             await kind.create_source(site, is_ordered=True),
             await kind.create_target(site, is_ordered=True),
         )
-        await site.bench.send(source, *list_texts(3), group=GROUP)
-        after_arrivals(
-            site, monkeypatch, target, lambda: site.bench.send(site.get(source), f"late {TEXT}", group=GROUP)
-        )
+        await site.send(source, *list_texts(3), group=GROUP)
+        after_arrivals(site, monkeypatch, target, lambda: site.send(site.get(source), f"late {TEXT}", group=GROUP))
 
         await kind.move(site, source, target)
 
@@ -212,7 +214,7 @@ class MovesContract:
             await kind.create_source(site, is_ordered=True),
             await kind.create_target(site, is_ordered=True),
         )
-        await site.bench.send(source, *list_texts(5), group=GROUP)
+        await site.send(source, *list_texts(5), group=GROUP)
         monkeypatch.setattr(limits, "IMPORT_ENTRIES_MAX", 2)
 
         async def refuse(*_):
@@ -239,7 +241,7 @@ class MovesContract:
     async def test_a_message_that_can_not_arrive_in_time_fails_the_move_and_is_not_lost(self, site, kind):
         source = await kind.create_source(site, is_ordered=False)
         target = await kind.create_target(site, is_ordered=False, retention_ms=DAY_MS)
-        await site.bench.send(source, TEXT, group=GROUP)
+        await site.send(source, TEXT, group=GROUP)
         await store_delayed(site, source, f"far {TEXT}", 3 * DAY_MS)
 
         assert not await kind.move(site, source, target)
@@ -251,11 +253,44 @@ class MovesContract:
     async def test_a_full_target_takes_the_messages(self, site, kind):
         source = await kind.create_source(site, is_ordered=False)
         target = await kind.create_target(site, is_ordered=False, tags={"cqs:max-messages": "2"})
-        await site.bench.send(source, *list_texts(5), group=GROUP)
+        await site.send(source, *list_texts(5), group=GROUP)
 
         assert await kind.move(site, source, target)
 
         assert sorted(await site.list_bodies(target)) == list_texts(5)
+
+    @obeying(Rule.TASK)
+    async def test_a_redrive_fails_at_a_full_target_and_its_repeat_moves_the_rest(self, site, kind):
+        source = await kind.create_source(site, is_ordered=True)
+        target = await kind.create_target(site, is_ordered=True, tags={"cqs:max-messages": "3"})
+        await site.send(source, *list_texts(5), group=GROUP)
+
+        results = [(await kind.move(site, source, target), await site.drain(target)) for _ in range(2)]
+
+        assert results == [(False, list_texts(3)), (True, list_texts(2, 3))]
+        assert [task.moved for task in await tasks.listed(site.bench.engine, source.arn, 10)] == [2, 3]
+
+    @obeying(Rule.TASK)
+    async def test_a_source_has_one_redrive_at_a_time(self, site, kind):
+        source = await kind.create_source(site, is_ordered=False)
+        target = await kind.create_target(site, is_ordered=False)
+        await site.send(source, TEXT, group=GROUP)
+        await tasks.start(site.bench.engine, source.arn, "", 0, wanted=EVERYTHING)
+
+        assert not await kind.move(site, source, target)
+
+        assert await site.list_bodies(target) == []
+
+    @pytest.mark.parametrize("kind", [one for one in KINDS if one.has_consumers], ids=lambda one: one.name)
+    async def test_a_redrive_fails_rather_than_overtake_a_message_in_flight(self, site, kind):
+        source = await kind.create_source(site, is_ordered=True)
+        target = await kind.create_target(site, is_ordered=True)
+        await site.send(source, *list_texts(3), group=GROUP)
+        await site.bench.receive(source, count_max=1)
+
+        assert not await kind.move(site, source, target)
+
+        assert (await site.list_bodies(source), await site.list_bodies(target)) == (list_texts(3), [])
 
 
 class SwitchContract:
