@@ -50,8 +50,9 @@ async def match(context: RequestContext, form: Form) -> web.StreamResponse:
     don't see that."""
     compiled = await find_topic(context, *READING)
     given = _read(form.replace({"group": form.word("group") or "any"}), compiled.topic)
-    (checked,) = notification_rules.check_all(compiled.topic, [given])
-    return await show_publish(context, form, matches=compiled.match(checked))
+    checked = notification_rules.check_all(compiled.topic, [given])
+    (matches,) = await context.console.engine.topics.match(compiled, checked)
+    return await show_publish(context, form, matches=matches)
 
 
 def _read(form: Form, topic: Topic) -> Notification:

@@ -1,12 +1,13 @@
 """Parses the conditions of an SNS filter policy. A condition is an element of one of the policy's arrays, and tests one
 JSON scalar of a message: `"red"`, `{"prefix": "r"}`, `{"numeric": [">", 0]}`."""
 
+import math
 import operator
 import re
-from collections.abc import Callable, Hashable, Mapping
+from collections.abc import Callable, Hashable, Mapping, Sequence
 from enum import Enum
 from ipaddress import ip_address, ip_network
-from typing import NamedTuple, TypeGuard
+from typing import Any, NamedTuple, TypeGuard
 
 from cqs.model.filters.documents import Scalar
 
@@ -48,6 +49,20 @@ class Projection(NamedTuple):
         return value[: self.length] if self.part is Part.PREFIX else value[len(value) - self.length :]
 
 
+Order = Callable[[Scalar], Any]
+"""Returns the key by which a scalar is sorted, or None for a scalar of another kind."""
+
+
+class Span(NamedTuple):
+    """Names the scalars whose keys in an order are from `low` to `high`, both included. If there is a `length`, only
+    that many characters of a key count."""
+
+    order: Order
+    low: Any
+    high: Any
+    length: int | None = None
+
+
 class Condition(NamedTuple):
     """Tests one scalar of a message. `projection` turns every scalar that passes `test` into `key`, so an index finds
     the condition by that key. `points` count towards SNS's limit on wildcards."""
@@ -56,6 +71,12 @@ class Condition(NamedTuple):
     projection: Projection = Projection(Part.NONE)
     key: Hashable = ""
     points: int = 0
+    span: Span | None = None
+    """Holds every scalar that passes, so that a long array is searched by bisection."""
+    is_exact: bool = False
+    """Whether every scalar in the span passes."""
+    cost: int = 1
+    """The most comparisons in one test."""
 
 
 EXISTS = Condition(lambda value: value is not None and value != "")
@@ -89,9 +110,55 @@ def is_alternative(value: object) -> bool:
     return isinstance(value, dict) and OPERATORS.keys().isdisjoint(value)
 
 
+def _keep_text(value: Scalar) -> str | None:
+    return value if isinstance(value, str) else None
+
+
+def _reverse_text(value: Scalar) -> str | None:
+    return value[::-1] if isinstance(value, str) else None
+
+
+def _keep_number(value: Scalar) -> float | None:
+    return value if is_number(value) else None
+
+
+def _name_constant(value: Scalar) -> str | None:
+    return str(value) if value is None or isinstance(value, bool) else None
+
+
+def _read_address(value: Scalar) -> tuple[int, int] | None:
+    """Returns the version and the number of an IP address."""
+    try:
+        address = ip_address(value) if isinstance(value, str) else None
+    except ValueError:
+        return None
+    return address and (address.version, int(address))
+
+
+_round_number = Projection(Part.ROUNDED).apply
+_ORDERS: Mapping[Part, Sequence[Order]] = {
+    Part.WHOLE: (_keep_text, _keep_number, _name_constant),
+    Part.PREFIX: (_keep_text,),
+    Part.SUFFIX: (_reverse_text,),
+    Part.LOWER_CASE: (Projection(Part.LOWER_CASE).apply,),
+    Part.ROUNDED: (_round_number,),
+}
+"""The orders in which scalars with equal parts are adjacent, one for each kind of scalar."""
+
+
 def _compare(projection: Projection, operand: Scalar) -> Condition:
     key = projection.apply(operand)
-    return Condition(lambda value: projection.apply(value) == key, projection, key)
+    order = next(one for one in _ORDERS[projection.part] if one(operand) is not None)
+    length = projection.length if projection.part in (Part.PREFIX, Part.SUFFIX) else None
+    span = Span(order, order(operand), order(operand), length)
+    return Condition(lambda value: projection.apply(value) == key, projection, key, span=span, is_exact=True)
+
+
+def _require_between(order: Order, low: Any, high: Any) -> Condition:
+    def test(value: Scalar) -> bool:
+        return (key := order(value)) is not None and low <= key <= high
+
+    return Condition(test, span=Span(order, low, high), is_exact=True)
 
 
 def check_text(name: str, operand: object) -> str:
@@ -131,14 +198,8 @@ def _parse_cidr(operand: object) -> Condition:
         network = ip_network(text, strict=False)
     except ValueError as error:
         raise ValueError(f"Nonstandard IP address: {address}") from error
-
-    def test(value: Scalar) -> bool:
-        try:
-            return isinstance(value, str) and ip_address(value) in network
-        except ValueError:
-            return False
-
-    return Condition(test)
+    low, high = ((network.version, int(one)) for one in (network.network_address, network.broadcast_address))
+    return _require_between(_read_address, low, high)
 
 
 def parse_wildcard(operand: object, stars_max: float = WILDCARDS_MAX) -> Condition:
@@ -174,7 +235,9 @@ def parse_wildcard(operand: object, stars_max: float = WILDCARDS_MAX) -> Conditi
         return start <= end
 
     by_end = _parse_prefix(first) if len(first) >= len(last) else _parse_suffix(last)
-    return by_end._replace(test=test, points=1 if stars == 1 else 3 * stars)
+    return by_end._replace(
+        test=test, points=1 if stars == 1 else 3 * stars, is_exact=stars == 1 and not (first and last)
+    )
 
 
 def is_number(value: object) -> TypeGuard[int | float]:
@@ -218,9 +281,30 @@ def _parse_numeric(operand: object) -> Condition:
     bounds = read_bounds(operand, NUMBER_MAX, lambda number: round(number, NUMBER_DECIMALS))
     if bounds[0][0] is operator.eq:
         return _compare(Projection(Part.ROUNDED), bounds[0][1])
-    return Condition(
-        lambda value: is_number(value) and all(holds(round(value, NUMBER_DECIMALS), bound) for holds, bound in bounds)
-    )
+    low, high = -math.inf, math.inf
+    for holds, bound in bounds:
+        if holds in (operator.gt, operator.ge):
+            low = bound if holds is operator.ge else math.nextafter(bound, math.inf)
+        else:
+            high = bound if holds is operator.le else math.nextafter(bound, -math.inf)
+    return _require_between(_round_number, low, high)
+
+
+def _exclude(excluded: Sequence[Condition]) -> Condition:
+    """Returns the condition that none of these holds. Those that compare the same part of a scalar take one look-up
+    together."""
+    keys: dict[Projection, set[Hashable]] = {}
+    tests = []
+    for one in excluded:
+        if one.is_exact:
+            keys.setdefault(one.projection, set()).add(one.key)
+        else:
+            tests.append(one.test)
+
+    def test(value: Scalar) -> bool:
+        return not (any(part.apply(value) in own for part, own in keys.items()) or any(one(value) for one in tests))
+
+    return Condition(test, points=max(1, sum(one.points for one in excluded)), cost=len(keys) + len(tests))
 
 
 def parse_anything_but(operand: object, operators: Operators | None = None) -> Condition:
@@ -228,11 +312,8 @@ def parse_anything_but(operand: object, operators: Operators | None = None) -> C
         name, inner = next(iter(operand.items()), ("", None))
         if len(operand) != 1 or name not in ("prefix", "suffix", "equals-ignore-case", "wildcard"):
             raise ValueError(f"Unsupported anything-but pattern: {name}")
-        excluded = [
-            (operators or OPERATORS)[name](one) for one in (inner if isinstance(inner, list) and inner else [inner])
-        ]
-        points = sum(one.points for one in excluded)
-        return Condition(lambda value: not any(one.test(value) for one in excluded), points=max(1, points))
+        operands = inner if isinstance(inner, list) and inner else [inner]
+        return _exclude([(operators or OPERATORS)[name](one) for one in operands])
     values = operand if isinstance(operand, list) else [operand]
     if not values or not all(isinstance(one, str) or is_number(one) for one in values):
         raise ValueError("Value of anything-but must be an array or single string/number value.")

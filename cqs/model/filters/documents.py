@@ -1,6 +1,6 @@
 """Converts a message's attributes or body into a document: the JSON object that a filter policy is matched against."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 
 import msgspec
@@ -86,16 +86,3 @@ def _read_value(attribute: Attribute) -> object:
             if isinstance(elements := decode(text), list):
                 return elements
     return text
-
-
-def list_scalars(value: object, path: Sequence[str] = ()) -> Iterator[Scalar]:
-    """Returns the scalars at this path below the value. An array stands for its elements, wherever it is."""
-    if isinstance(value, list):
-        for element in value:
-            yield from list_scalars(element, path)
-    elif isinstance(value, dict):
-        if path and path[0] in value:
-            yield from list_scalars(value[path[0]], path[1:])
-    elif not path:
-        assert value is None or isinstance(value, str | int | float)
-        yield value

@@ -9,11 +9,16 @@ found are tried.
 
 from collections import Counter
 from collections.abc import Hashable, Iterator, Mapping
+from functools import reduce
 
 from cqs.model.filters.conditions import ABSENT, Projection
-from cqs.model.filters.documents import Document, list_scalars
+from cqs.model.filters.documents import Document
 from cqs.model.filters.pattern import Pattern
+from cqs.model.filters.tables import Table
+from cqs.util.steps import Steps
 
+TRY_COST = 10
+"""What it costs to begin a step, in scalars compared."""
 _Path = tuple[str, ...]
 _Term = tuple[_Path, Projection, Hashable]
 
@@ -41,16 +46,25 @@ class PatternIndex:
     def __len__(self) -> int:
         return len(self._patterns)
 
-    def find(self, document: Document) -> list[int]:
-        """Returns the numbers of the matching patterns, in no order. As on SNS, an empty document matches none."""
+    def find(self, document: Document, width: int) -> Steps[list[int]]:
+        """Returns the numbers of the matching patterns, in no order. As on SNS, an empty document matches none. The
+        costs of the steps assume that the document has at most `width` values at one path."""
         if not document:
             return []
-        candidates = set(self._unfiled)
+        table, candidates, found = Table([document]), set(self._unfiled), []
         for name in self._filed.keys() & document.keys():
             for (path, projection), by_key in self._filed[name].items():
-                for key in set(map(projection.apply, list_scalars(document, path))):
+                yield TRY_COST + width
+                scalars = reduce(Table.open_child, path[:-1], table).open_column(path[-1]).scalars
+                is_quicker_to_try = len(by_key) < len(scalars) and sum(map(len, by_key.values())) < len(scalars)
+                for key in by_key if is_quicker_to_try else set(map(projection.apply, scalars)):
                     candidates.update(by_key.get(key, ()))
-        return [number for number in candidates if self._patterns[number].matches(document)]
+        for number in candidates:
+            pattern = self._patterns[number]
+            yield TRY_COST + pattern.cost * width
+            if pattern.matches(table):
+                found.append(number)
+        return found
 
 
 def _list_terms(pattern: Pattern, path: _Path) -> Iterator[_Term]:

@@ -5,37 +5,65 @@
  "$or": [{"a": [1]}, {"b": [2]}]}            alternatives: one of them matches, too
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import cached_property
+from itertools import chain
 
 from cqs.model.filters.conditions import ABSENT, EXISTS, Condition
-from cqs.model.filters.documents import list_scalars
+from cqs.model.filters.tables import Table
 
 
-@dataclass(frozen=True, slots=True, eq=False)
+@dataclass(frozen=True, eq=False)
 class Pattern:
-    """Matches a JSON object against one object of a filter policy."""
+    """Matches JSON objects against one object of a filter policy. An object matches if it satisfies all leaves, all
+    children, and one alternative if there are any."""
 
     leaves: Mapping[str, Sequence[Condition]]
     children: Mapping[str, Pattern]
     alternatives: Sequence[Pattern]
 
-    def matches(self, value: object) -> bool:
-        """Returns whether the value satisfies all leaves, all children, and one alternative if there are any. A value
-        that is neither an object nor an array with an object counts as an empty object."""
-        if isinstance(value, list):
-            return any(map(self.matches, [one for one in value if one and isinstance(one, dict | list)] or [{}]))
-        members = value if isinstance(value, dict) else {}
-        return (
-            all(_holds(conditions, members.get(key, [])) for key, conditions in self.leaves.items())
-            and all(child.matches(members.get(key)) for key, child in self.children.items())
-            and (not self.alternatives or any(one.matches(members) for one in self.alternatives))
-        )
+    @cached_property
+    def cost(self) -> int:
+        """The most comparisons that each scalar of a document may take."""
+        below = sum(one.cost for one in (*self.children.values(), *self.alternatives))
+        return 1 + below + sum(one.cost for leaf in self.leaves.values() for one in leaf)
+
+    @cached_property
+    def _accepts_empty(self) -> bool:
+        return self.matches(Table([{}]))
+
+    def matches(self, table: Table) -> bool:
+        """Returns whether any of the table's objects matches."""
+        return next(self._select(table), None) is not None
+
+    def _select(self, table: Table) -> Iterator[int]:
+        """Returns the matching rows, some repeatedly. With only one requirement they are found as they are asked for,
+        so the first costs no pass over a long array."""
+        parts = self._select_each(table)
+        if len(self.leaves) + len(self.children) + bool(self.alternatives) == 1:
+            return next(parts)
+        if len(table) == 1:
+            return iter([0] if all(next(part, None) is not None for part in parts) else [])
+        rows = set(next(parts))
+        while rows and (part := next(parts, None)) is not None:
+            rows.intersection_update(part)
+        return iter(rows)
+
+    def _select_each(self, table: Table) -> Iterator[Iterator[int]]:
+        """Yields the rows that meet each requirement: a leaf, a child, or the alternatives."""
+        for key, conditions in self.leaves.items():
+            yield _select_leaf(table, key, conditions)
+        for key, child in self.children.items():
+            nested = table.open_child(key)
+            rows = map(nested.parents.__getitem__, child._select(nested))
+            yield chain(rows, table.exclude(nested.parents)) if child._accepts_empty else rows
+        if self.alternatives:
+            yield chain.from_iterable(one._select(table) for one in self.alternatives)
 
 
-def _holds(conditions: Sequence[Condition], value: object) -> bool:
-    scalars = list(list_scalars(value))
-    return any(
-        not any(map(EXISTS.test, scalars)) if condition is ABSENT else any(map(condition.test, scalars))
-        for condition in conditions
+def _select_leaf(table: Table, key: str, conditions: Sequence[Condition]) -> Iterator[int]:
+    column = table.open_column(key)
+    return chain.from_iterable(
+        table.exclude(column.select(EXISTS)) if one is ABSENT else column.select(one) for one in conditions
     )

@@ -59,7 +59,7 @@ async def _attempt(
     engine: Engine, compiled: CompiledTopic, notifications: Sequence[Notification], origin: Origin
 ) -> list[Published]:
     notifications = notification_rules.check_all(compiled.topic, notifications)
-    matches = await compiled.match_all(notifications)
+    matches = await engine.topics.match(compiled, notifications)
     size = sum(map(_measure_copies, notifications, matches, strict=True))
     if size > limits.FAN_OUT_BYTES_MAX:
         raise InvalidParameter(

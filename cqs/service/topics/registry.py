@@ -14,75 +14,36 @@ import math
 import random
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from functools import cached_property
 
 from cachetools import LRUCache
 from msgspec.structs import replace
 
 from cqs.errors import StoreUnavailable
-from cqs.model.filters import documents, parser
-from cqs.model.filters.index import PatternIndex
 from cqs.model.topic import Notification, Subscription, Topic, TopicName
 from cqs.service.descriptions import describe_topic
 from cqs.service.topics.admission import Admission
 from cqs.service.topics.dead_letter_index import DeadLetterIndex
+from cqs.service.topics.matching import Matcher
 from cqs.store.interface import TopicCatalog
 from cqs.telemetry.changes.notes import note_write
 from cqs.util.coalescer import SerialCoalescer
 from cqs.util.locks import KeyedLocks
+from cqs.util.steps import StepRunner
 
 CACHED_MAX = 10_000
 ATTEMPTS_MAX = 20
-THREAD_BYTES_MIN = 8_192
-"""The size of messages from which filters are matched in a thread."""
 LARGE_PORTIONS_MAX = 16
 
 
 class CompiledTopic:
-    """Matches messages against the subscriptions' filters, for one version of a topic. Its filters are compiled for the
-    first message."""
+    """Holds one version of a topic, with what its publishes share."""
 
     def __init__(self, topic: Topic) -> None:
         self.topic = topic
         self.logged: set[str] = set()
         """The subscriptions whose queue was logged as not taking a message."""
         self.admission = Admission()
-
-    def match(self, notification: Notification) -> list[Subscription]:
-        """Returns the subscriptions that get this checked message, in their order."""
-        numbers, by_attributes, by_body = self._indexes
-        if by_attributes:
-            numbers = numbers + by_attributes.find(documents.read_attributes(notification.attributes))
-        if by_body:
-            numbers = numbers + by_body.find(documents.read_body(notification.message))
-        return [self.topic.subscriptions[number] for number in sorted(numbers)]
-
-    async def match_all(self, notifications: Sequence[Notification]) -> list[list[Subscription]]:
-        """Returns the matching subscriptions of each message. Long arrays against many ranges can take seconds, so
-        large messages are matched in a thread."""
-        _, by_attributes, by_body = self._indexes
-        size = sum(len(one.message) for one in notifications) if by_body else 0
-        size += sum(len(each.value) for one in notifications for each in one.attributes) if by_attributes else 0
-        if size < THREAD_BYTES_MIN:
-            return list(map(self.match, notifications))
-        return await asyncio.to_thread(list, map(self.match, notifications))
-
-    @cached_property
-    def _indexes(self) -> tuple[list[int], PatternIndex, PatternIndex]:
-        """Groups the subscriptions' positions into three: without a filter, with a filter on attributes, and with a
-        filter on the body."""
-        unfiltered, on_attributes, on_body = [], {}, {}
-        for number, one in enumerate(self.topic.subscriptions):
-            if one.is_pending:
-                continue
-            pattern = parser.parse(one.filter_policy, one.is_body_filtered) if one.filter_policy else None
-            if pattern is None:
-                unfiltered.append(number)
-            elif one.is_body_filtered:
-                on_body[number] = pattern
-            else:
-                on_attributes[number] = pattern
-        return unfiltered, PatternIndex(on_attributes), PatternIndex(on_body)
+        self.matcher = Matcher(topic.subscriptions)
 
 
 @dataclass(slots=True)
@@ -104,6 +65,7 @@ class TopicRegistry:
         self._rng = rng
         self._cached: LRUCache[TopicName, CompiledTopic] = LRUCache(CACHED_MAX)
         self._version_reads = SerialCoalescer()
+        self._matching = StepRunner("cqs-filters")
         self.dead_letter_queues = DeadLetterIndex(store)
         self.locks = KeyedLocks()
         """The locks of work on topics. A topic's name is locked while it is read or changed, and a FIFO topic's uid and
@@ -128,6 +90,11 @@ class TopicRegistry:
             return cached
         async with self.locks[key]:
             return await self._load(key)
+
+    async def match(self, compiled: CompiledTopic, notifications: Sequence[Notification]) -> list[list[Subscription]]:
+        """Returns the subscriptions that get each checked message. A topic's costly messages are matched one call at a
+        time, and hold up nothing else. Raises Overloaded if too many are waiting."""
+        return await self._matching.run(compiled.topic.key, compiled.matcher.match(notifications))
 
     async def edit(self, key: TopicName, change: Callable[[Topic | None], Topic | None]) -> Topic | None:
         """Stores and returns what `change` makes of the topic; None stands for no topic. `change` is called again if

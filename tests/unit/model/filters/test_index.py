@@ -1,6 +1,7 @@
-"""The index finds what trying every pattern finds, and tries few."""
+"""The index finds what testing every condition on every scalar finds, with far less work."""
 
 import json
+import sys
 from contextlib import suppress
 from unittest import mock
 
@@ -9,17 +10,41 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from cqs.errors import InvalidParameter
-from cqs.model.filters import documents, parser
+from cqs.model.filters import documents, parser, tables
+from cqs.model.filters.conditions import ABSENT, EXISTS
 from cqs.model.filters.index import PatternIndex
+from tests.unit.model.filters.finding import find
 
-SCALARS = ["", "a", "A", "ab", "ba", "10.0.0.1", 0, 1, 1.0, 1.000001, True, False, None]
+SCALARS = [
+    "",
+    "a",
+    "A",
+    "ab",
+    "ba",
+    "aba",
+    "10.0.0.1",
+    "11.0.0.0",
+    "::1",
+    0,
+    1,
+    1.0,
+    1.000001,
+    2,
+    10**30,
+    True,
+    False,
+    None,
+]
 CONDITIONS = [
     *SCALARS,
     *({name: text} for name in ("prefix", "suffix", "equals-ignore-case", "anything-but") for text in ("", "a", "ab")),
     *({"wildcard": text} for text in ("*", "a*", "*a", "*a*", "a*b", "a")),
-    *({"numeric": [sign, 1]} for sign in ("=", "<", ">=")),
+    *({"numeric": [sign, 1]} for sign in ("=", "<", "<=", ">", ">=")),
+    {"numeric": [">", 0, "<", 2]},
+    *({"anything-but": {name: ["a", "ba", "*b*"]}} for name in ("prefix", "suffix", "wildcard")),
     *[{"exists": True}, {"exists": False}] * 4,
     {"cidr": "10.0.0.0/8"},
+    {"cidr": "::/0"},
 ]
 KEYS = ["a", "b", "a.b"]
 
@@ -48,9 +73,32 @@ def draw_object(rng, depth=0):
     return {key: draw_value(rng, depth) for key in rng.sample(KEYS, rng.randint(1, 3))}
 
 
+def list_scalars(value):
+    if isinstance(value, list):
+        return [scalar for one in value for scalar in list_scalars(one)]
+    return [] if isinstance(value, dict) else [value]
+
+
+def holds(condition, scalars):
+    return not any(map(EXISTS.test, scalars)) if condition is ABSENT else any(map(condition.test, scalars))
+
+
+def matches(pattern, value):
+    """The plain definition of a match."""
+    if isinstance(value, list):
+        return any(matches(pattern, one) for one in [o for o in value if o and isinstance(o, dict | list)] or [{}])
+    members = value if isinstance(value, dict) else {}
+    return (
+        all(any(holds(one, list_scalars(members.get(key, []))) for one in leaf) for key, leaf in pattern.leaves.items())
+        and all(matches(child, members.get(key)) for key, child in pattern.children.items())
+        and (not pattern.alternatives or any(matches(one, members) for one in pattern.alternatives))
+    )
+
+
+@pytest.mark.parametrize("unsorted_max", [0, tables.UNSORTED_MAX])
 @settings(max_examples=15)
 @given(st.randoms(use_true_random=True))
-def test_the_index_finds_what_trying_every_pattern_finds(rng):
+def test_the_index_finds_what_trying_every_pattern_finds(unsorted_max, rng):
     patterns = {}
     for number in range(20):
         with suppress(InvalidParameter):
@@ -58,7 +106,8 @@ def test_the_index_finds_what_trying_every_pattern_finds(rng):
     index = PatternIndex(patterns)
     for _ in range(20):
         document = documents.read_body(json.dumps(draw_object(rng)))
-        assert sorted(index.find(document)) == [number for number, one in patterns.items() if one.matches(document)]
+        with mock.patch.object(tables, "UNSORTED_MAX", unsorted_max):
+            assert find(index, document) == [number for number, one in patterns.items() if matches(one, document)]
 
 
 SHAPES = {
@@ -76,11 +125,33 @@ SHAPES = {
 @pytest.mark.parametrize(("build", "document"), SHAPES.values(), ids=SHAPES)
 def test_of_a_thousand_patterns_only_the_matching_one_is_tried(build, document):
     index = PatternIndex({number: parser.parse(json.dumps(build(number)), True) for number in range(1_000)})
-    with (
-        mock.patch.object(index, "_patterns", mock.MagicMock()) as tried,
-        mock.patch("cqs.model.filters.index.list_scalars", wraps=documents.list_scalars) as lookups,
-    ):
-        index.find(document)
-    assert tried.__getitem__.call_args_list == [mock.call(7)]
-    assert lookups.call_count <= 3
-    assert index.find(document) == [7]
+    assert len(list(index.find(document, 1))) <= 4
+    assert find(index, document) == [7]
+
+
+NUMBERS = range(550)
+ARRAYS = {
+    "ranges": (lambda n: {"a": [{"numeric": [">", 548 + n]}]}, {"a": [*NUMBERS]}),
+    "ranges in objects": (lambda n: {"a": {"b": [{"numeric": [">", 548 + n]}]}}, {"a": [{"b": n} for n in NUMBERS]}),
+    "two ranges in objects": (
+        lambda n: {"a": {"b": [{"numeric": [">", 100 + n]}], "c": [{"numeric": ["<", 102]}]}},
+        {"a": [{"b": n, "c": n} for n in NUMBERS]},
+    ),
+    "networks": (lambda n: {"a": [{"cidr": f"10.{n}.0.0/16"}]}, {"a": [f"10.0.{n // 9}.{n % 9}" for n in NUMBERS]}),
+    "prefixes": (lambda n: {"a": [{"prefix": "x" * (n + 1)}]}, {"a": [f"x{n}" for n in NUMBERS]}),
+    "exclusions": (lambda n: {"a": [{"anything-but": [n, "ok" if n else ""]}]}, {"a": ["ok"] * len(NUMBERS)}),
+}
+
+
+@pytest.mark.parametrize(("build", "document"), ARRAYS.values(), ids=ARRAYS)
+def test_the_work_for_an_array_is_the_sum_of_values_and_filters_and_not_their_product(build, document):
+    index = PatternIndex({number: parser.parse(json.dumps(build(number)), True) for number in range(200)})
+    events = []
+    sys.setprofile(lambda _, event, __: events.append(event))
+    try:
+        found = find(index, document)
+    finally:
+        sys.setprofile(None)
+
+    assert found == [0]
+    assert events.count("call") < 40 * (len(NUMBERS) + len(index))

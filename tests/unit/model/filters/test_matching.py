@@ -7,16 +7,17 @@ import pytest
 from cqs.model.filters import documents, parser
 from cqs.model.filters.index import PatternIndex
 from cqs.model.message import Attribute
+from tests.unit.model.filters.finding import find
 
 
 def matches_body(policy, body):
     index = PatternIndex({0: parser.parse(json.dumps(policy), True)})
-    return index.find(documents.read_body(body if isinstance(body, str) else json.dumps(body))) == [0]
+    return find(index, documents.read_body(body if isinstance(body, str) else json.dumps(body))) == [0]
 
 
 def matches_attributes(policy, **attributes):
     given = [Attribute(name, kind, value.encode()) for name, (kind, value) in attributes.items()]
-    return PatternIndex({0: parser.parse(json.dumps(policy), False)}).find(documents.read_attributes(given)) == [0]
+    return find(PatternIndex({0: parser.parse(json.dumps(policy), False)}), documents.read_attributes(given)) == [0]
 
 
 CONDITIONS = [

@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 
 from cqs.errors import InvalidParameter
 from cqs.model.filters import conditions, documents, parser
+from cqs.model.filters.tables import Table
 
 
 def read_reason(policy, is_for_body=True):
@@ -170,4 +171,5 @@ def test_any_json_is_refused_or_gives_a_pattern_that_answers(value, body):
     for policy in (value, {"a": value}, *({"a": [{name: value}]} for name in conditions.OPERATORS)):
         with suppress(InvalidParameter):
             pattern = parser.parse(json.dumps(policy), True)
-            assert pattern is None or pattern.matches(documents.read_body(json.dumps({"a": body}))) in (True, False)
+            table = Table([documents.read_body(json.dumps({"a": body}))])
+            assert pattern is None or pattern.matches(table) in (True, False)

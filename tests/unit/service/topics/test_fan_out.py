@@ -24,7 +24,6 @@ from cqs.store.sqlite.store import SqliteStore
 from cqs.testing.clock import ManualClock
 from tests.support.engine import make_bench
 from tests.support.moves import redrive
-from tests.support.patching import replace_in
 from tests.unit.service.topics.publishing import create_topic, listen, publish, recover, subscribe, take_bodies
 
 KINDS = {
@@ -246,19 +245,6 @@ async def test_a_publish_to_twenty_queues_is_one_commit(tmp_path):
         assert [len(await bench.stored(queue)) for queue in listeners] == [2] * 20
     finally:
         await bench.store.close()
-
-
-@pytest.mark.parametrize(("count", "is_in_thread"), [(10, False), (5_000, True)])
-async def test_a_large_message_is_matched_off_the_event_loop(bench, topic, count, is_in_thread, monkeypatch):
-    policy = json.dumps({"n": [{"numeric": [">", 1]}]})
-    queue = await listen(bench, topic, "q", FilterPolicy=policy, FilterPolicyScope="MessageBody")
-
-    to_thread = mock.AsyncMock(wraps=asyncio.to_thread)
-    replace_in(monkeypatch, "cqs.service.topics.registry", "asyncio.to_thread", to_thread)
-
-    await publish(bench, topic, json.dumps({"n": [0] * count + [2]}))
-
-    assert (to_thread.called, len(await bench.bodies(queue))) == (is_in_thread, 1)
 
 
 async def test_copies_on_their_way_to_the_store_are_bounded_in_bytes_over_all_calls(bench):
