@@ -3,14 +3,14 @@ called a copy. A copy that no queue accepts is kept in an internal queue, from w
 
     queue takes it ──────────────────────────────────────────────► delivered
     queue is gone, or refuses ──► dead-letter queue takes it ────► dead-lettered
-                                  there is none, or it refuses ──► kept (`kept`); without room, dropped
+                                  there is none, or it refuses ──► kept; if its queue is gone, only within bounds
     a failure that may pass ─────────────────────────────────────► the publish fails; other queues keep their copies
     a webhook ───────────────────────────────────────────────────► queued (`cqs.service.webhooks`)
 
 These are ordinary sends, so a queue may be of any kind. They start together in portions, and so share a commit where
 they can. Copies are far larger than the request that the node has admitted, so it sends few large portions at a time.
 
-A copy passes its queue's length limit. A refused one could be dropped, since the kept copies are bounded, and a failed
+A copy passes its queue's length limit. A refused one would only wait among the kept copies instead, and a failed
 publish would let one full queue stop all other subscribers.
 
 The copies that plain standard queues accept go to `joint_send` where it is available. All others are sent one queue at

@@ -5,14 +5,16 @@ They are messages of an ordinary standard queue, one for each subscription, crea
 fill, journal and metrics need nothing new. Its account, KEPT_ACCOUNT, is no account id: no caller has it, and no queue
 URL names it. An attribute of each copy says why it was refused.
 
-A queue does not track its total size. So the limit is on the number of copies, and is lower for a larger new copy. The
-n-th copy has at most BYTES_MAX / n, which adds up to about six times BYTES_MAX if the copies get ever smaller.
+The publisher was told that the copies are stored, so a subscriber that exists keeps all of them, as its queue would.
 
 A subscription whose queue is missing is an orphan. It refuses every copy, and many may be forgotten at once. So the
-orphans of an account divide ORPHANS_BYTES_MAX and ORPHANS_COUNT_MAX evenly. One pool would be filled by the forgotten
-ones, and leave nothing for a queue that is gone for a minute. No copy is removed when a share shrinks, so orphans that
-arise and fill up one after another hold more: 1 + 1/2 + 1/3 … times the limit, which is four times for 30 of them, and
-about twelve times at most.
+orphans of an account divide ORPHANS_BYTES_MAX and ORPHANS_COUNT_MAX evenly, and none keeps more than COUNT_MAX.
+One pool would be filled by the forgotten ones, and leave nothing for a queue that is gone for a minute. No copy is
+removed when a share shrinks, so orphans that arise and fill up one after another hold more: 1 + 1/2 + 1/3 … times the
+limit, which is four times for 30 of them, and about twelve times at most.
+
+A queue does not track its total size. So an orphan's limit is on the number of copies, and is lower for a larger new
+copy. The n-th copy has at most 1 / n of the share, which adds up to about six shares if the copies get ever smaller.
 """
 
 from collections.abc import Sequence
@@ -24,6 +26,7 @@ import structlog
 from msgspec.structs import replace
 
 from cqs.errors import CacheUnavailable, CqsError, QueueDoesNotExist, ServiceUnavailable
+from cqs.model import limits
 from cqs.model.message import Attribute, Message
 from cqs.model.queue import Queue, QueueName
 from cqs.model.topic import KEPT_ACCOUNT, Copy, CopyOutcome, Subscription, Topic, TopicName
@@ -36,8 +39,9 @@ from cqs.util.failures import isolate
 from cqs.util.loops import Loop
 
 DAY_MS = 86_400_000
-COUNT_MAX, BYTES_MAX, COPY_BYTES_MAX = 10_000, 128 << 20, 2 << 20
-ORPHANS_COUNT_MAX, ORPHANS_BYTES_MAX = 100_000, 128 << 20
+COUNT_MAX, ORPHANS_COUNT_MAX, ORPHANS_BYTES_MAX = 10_000, 100_000, 128 << 20
+COPY_BYTES_MAX = 7 * limits.MESSAGE_SIZE_MAX
+"""More than any copy has: in an envelope, each byte of a message may take six."""
 SUBSCRIBER_TAG = "subscriber"
 """The tag that names the subscribed queue, as ACCOUNT:NAME."""
 RECOUNT_S = 5
@@ -70,26 +74,20 @@ async def keep(
     engine: Engine, topic: Topic, subscription: Subscription, refused: Sequence[tuple[MessageInput, str]]
 ) -> list[Copy]:
     """Stores copies, each given with its reason, durably and without the rules of a send, which they may have broken.
-    Those that find no room are dropped. Raises ServiceUnavailable, StoreUnavailable, OutcomeUnknown."""
+    Those of an orphan that find no room are dropped. Raises ServiceUnavailable, StoreUnavailable, OutcomeUnknown."""
     queue = await find_or_create(engine, topic, subscription)
     held, inputs = await estimate(engine, queue), {}
-    count_max, bytes_max, orphans = COUNT_MAX, BYTES_MAX, 0
-    if _is_orphan(engine, queue):
-        orphans = max(1, _count_orphans(engine, topic.account))
-        count_max, bytes_max = (
-            min(count_max, ORPHANS_COUNT_MAX // orphans),
-            min(bytes_max, ORPHANS_BYTES_MAX // orphans),
-        )
+    orphans = max(1, _count_orphans(engine, topic.account)) if _is_orphan(engine, queue) else 0
     copies = [Copy(subscription, CopyOutcome.DROPPED, reason=reason) for _, reason in refused]
     for number, (given, reason) in enumerate(refused):
         size = size_of(given)
-        if size <= COPY_BYTES_MAX and held.count < count_max and (held.count + 1) * size <= bytes_max:
+        if not orphans or _fits_share(held.count + 1, size, orphans):
             held.count += 1
             attribute = Attribute(REASON, "String", reason[:REASON_MAX].encode())
             inputs[number] = replace(given, attributes=(*given.attributes, attribute))
         elif engine.clock.monotonic_s() - held.logged_s >= LOG_S:
             held.logged_s = engine.clock.monotonic_s()
-            facts = {"kept": held.count, "bytes": size} | ({"missing_queues": orphans} if orphans else {})
+            facts = {"kept": held.count, "bytes": size, "missing_queues": orphans}
             _log.error("notification_dropped", topic=topic.name, queue=subscription.label, **facts)
     try:
         results = await send.send_batch(engine, queue, list(inputs.values()), topic.account, needs_check=False)
@@ -104,6 +102,11 @@ async def keep(
             subscription, CopyOutcome.KEPT, queue, sent.message_id, copies[number].reason, sent.origin
         )
     return copies
+
+
+def _fits_share(count: int, size: int, orphans: int) -> bool:
+    """Returns whether one of that many orphans may keep `count` copies of `size` bytes."""
+    return count <= min(COUNT_MAX, ORPHANS_COUNT_MAX // orphans) and count * size <= ORPHANS_BYTES_MAX // orphans
 
 
 def _is_orphan(engine: Engine, holder: Queue) -> bool:

@@ -7,6 +7,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from cqs.errors import InvalidParameterValue, StoreUnavailable
+from cqs.model.limits import MESSAGE_SIZE_MAX
 from cqs.model.message import Attribute
 from cqs.model.topic import KEPT_ACCOUNT, Notification
 from cqs.service import queues, revisibility
@@ -59,10 +60,8 @@ async def test_a_publish_whose_copy_could_not_be_stored_fails_and_takes_no_room(
     assert await list_outcomes(bench, topic, "one") == ["kept"]
 
 
-@pytest.mark.parametrize(
-    ("limit", "value", "count"), [("COUNT_MAX", 3, 3), ("BYTES_MAX", 25, 2), ("COPY_BYTES_MAX", 9, 0)]
-)
-async def test_what_exceeds_a_bound_is_dropped_and_logged(bench, monkeypatch, limit, value, count):
+@pytest.mark.parametrize(("limit", "value", "count"), [("COUNT_MAX", 3, 3), ("ORPHANS_BYTES_MAX", 25, 2)])
+async def test_what_exceeds_a_bound_of_a_missing_queue_is_dropped_and_logged(bench, monkeypatch, limit, value, count):
     monkeypatch.setattr(kept, limit, value)
     topic, recovery = await start(bench)
     bench.slow()
@@ -103,12 +102,27 @@ async def test_a_queue_that_is_missing_later_gets_its_share_and_no_kept_copy_mak
     assert await list_outcomes(bench, new, *"abc") == ["kept", "kept", "dropped"]
 
 
-async def test_a_queue_that_exists_and_refuses_has_its_own_room(bench, monkeypatch):
-    monkeypatch.setattr(kept, "ORPHANS_COUNT_MAX", 0)
+async def test_a_queue_that_exists_and_refuses_has_no_bound(bench, monkeypatch):
+    for limit in ("COUNT_MAX", "ORPHANS_COUNT_MAX", "ORPHANS_BYTES_MAX"):
+        monkeypatch.setattr(kept, limit, 0)
     await bench.create("there")
     topic, _ = await start(bench, queue="there")
 
     assert await list_outcomes(bench, topic, "\0") == ["kept"]
+
+
+async def test_the_largest_envelope_is_kept_whole(tmp_path):
+    clock, message = ManualClock(), "\1" * MESSAGE_SIZE_MAX
+    bench = await make_bench(store=SqliteStore(tmp_path, clock), clock=clock)
+    await bench.create("there")
+    topic = await create_topic(bench, MaximumMessageSize=str(MESSAGE_SIZE_MAX))
+    recovery = recover(bench, topic, await subscribe(bench, topic, "there", is_raw=False))
+
+    await publish(bench, topic, message)
+    ((copy, _),) = (await recovery.peek(None, 10)).copies
+    await bench.store.close()
+
+    assert (json.loads(copy.body)["Message"] == message, len(copy.body) < kept.COPY_BYTES_MAX) == (True, True)
 
 
 async def test_the_copies_that_an_earlier_release_kept_count_for_the_shared_room(bench, monkeypatch):

@@ -5,7 +5,7 @@ from structlog.testing import capture_logs
 
 from cqs.errors import InvalidParameterValue
 from cqs.model.identity import Caller
-from cqs.service.topics import kept, subscriptions, topics
+from cqs.service.topics import subscriptions, topics
 from cqs.service.webhooks import confirmation
 from tests.support.engine import ACCOUNT
 from tests.support.moves import redrive
@@ -16,8 +16,7 @@ from tests.unit.telemetry.journal.publishing import Publishing
 URL = "https://sesame:sesame@a.test/sesame?key=sesame"
 
 
-async def test_what_is_told_of_an_undeliverable_copy_has_only_the_host(tmp_path, monkeypatch):
-    monkeypatch.setattr(kept, "COUNT_MAX", 0)
+async def test_what_is_told_of_an_undeliverable_copy_has_only_the_host(tmp_path):
     site = await Publishing(tmp_path).start()
     bench, engine, topic = site.bench, site.engine, await create_topic(site.bench)
     webhook = subscriptions.draft(engine, topic, Caller(account=ACCOUNT), URL, {}, "https")
@@ -34,7 +33,7 @@ async def test_what_is_told_of_an_undeliverable_copy_has_only_the_host(tmp_path,
 
     label = f"https://a.test ({webhook.id})"
     named = {line["event"]: line["queue"] for line in logs if line["event"].startswith("notification_")}
-    assert named == {"notification_refused": label, "notification_dropped": label}
+    assert named == {"notification_refused": label}
     assert {line.endpoint for line in site.read("published")} == {label}
     assert str(unconfirmed.value).endswith(f"{label} is not confirmed.")
     assert "sesame" not in f"{logs} {unconfirmed.value}"

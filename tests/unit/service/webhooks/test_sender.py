@@ -16,14 +16,14 @@ from cqs.model.sharding.shard import shard_of
 from cqs.model.topic import CopyOutcome
 from cqs.node.build import build_assignment
 from cqs.service import revisibility
-from cqs.service.topics import subscriptions, topics
+from cqs.service.topics import kept, subscriptions, topics
 from cqs.service.webhooks import assignment, sender
 from cqs.service.webhooks.assignment import Assignment
 from cqs.util.aio import cancel_all
 from cqs.util.failures import Failures
 from tests.support.cluster import Town
 from tests.support.engine import make_bench
-from tests.support.waiting import yield_until
+from tests.support.waiting import eventually, yield_until
 from tests.unit.service.topics.publishing import create_topic, publish, recover, take_bodies
 from tests.unit.service.webhooks.posting import (
     TUNING,
@@ -46,6 +46,18 @@ async def prepare(bench, *messages, **options):
     webhook = await add_webhook(bench, topic, **options)
     await publish(bench, topic, *messages)
     return topic, webhook, find_backlog(bench, topic, webhook)
+
+
+@pytest.mark.parametrize(("count", "orphan_room"), [(20, 5), pytest.param(10_500, 10_000, marks=pytest.mark.slow)])
+async def test_every_copy_that_a_receiver_refuses_is_kept(bench, monkeypatch, count, orphan_room):
+    monkeypatch.setattr(kept, "COUNT_MAX", orphan_room)
+    topic, webhook, queue = await prepare(bench, *map(str, range(count)))
+
+    async with Calls(bench, 404).sending(queue):
+        await eventually(lambda: len(bench.listener.posts) == count, 100)
+
+    assert list_outcomes(bench) == ["kept"] * count
+    assert (await recover(bench, topic, webhook).peek(None, 0)).total == count
 
 
 async def test_retries_follow_the_policy_and_end_in_the_dead_letter_queue(bench):
