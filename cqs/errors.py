@@ -37,6 +37,8 @@ NO_DEDUP_ID = (
 NO_DEAD_LETTER_QUEUE = "Source queue must be configured as a Dead Letter Queue"
 SUBSCRIPTION_EXISTS = "Subscription already exists with different attributes"
 """These errors share their codes with others, so the commands tell them by their texts."""
+TEXT_MAX = 4_000
+"""The most characters of an SqsError's text, and of its hint."""
 
 
 class CqsError(Exception):
@@ -55,13 +57,14 @@ def _again(kind: type[CqsError], args: tuple[object, ...], members: dict[str, ob
 
 class SqsError(CqsError):
     """Raised to answer the client with an error of the API. Its `text` is AWS's, which clients compare. What CQS has to
-    add is the `hint`, which is sent beside it. `str(error)` has both, and is for people."""
+    add is the `hint`, which is sent beside it. `str(error)` has both, and is for people. Both may quote input of any
+    size: they are shortened to TEXT_MAX here."""
 
     hint = ""
 
     @property
     def text(self) -> str:
-        return super().__str__()
+        return _shorten(super().__str__())
 
     def hinted(self, hint: str) -> Self:
         """Sets the hint, and returns this error."""
@@ -69,7 +72,13 @@ class SqsError(CqsError):
         return self
 
     def __str__(self) -> str:
-        return join_hint(self.text, self.hint)
+        return join_hint(self.text, _shorten(self.hint))
+
+
+def _shorten(text: str) -> str:
+    """Returns the text without its middle if it is too long. The reason for an error often follows a quotation."""
+    kept = (TEXT_MAX - 3) // 2
+    return text if len(text) <= TEXT_MAX else f"{text[:kept]}...{text[-kept:]}"
 
 
 def join_hint(text: str, hint: str) -> str:

@@ -18,7 +18,7 @@ def parse_redrive(name: str, text: str) -> Redrive | None:
     is checked by the service."""
     if not text:
         return None
-    policy = _json_object(text)
+    policy = _read_object(name, text)
     if policy is None:
         raise InvalidParameterValue.of(text, name, "Redrive policy is not a valid JSON map.")
     if _TARGET not in policy:
@@ -43,7 +43,7 @@ def parse_redrive_allow(name: str, text: str) -> RedriveAllow | None:
     """Parses a RedriveAllowPolicy, or returns None for "". Raises InvalidParameterValue."""
     if not text:
         return None
-    policy = _json_object(text)
+    policy = _read_object(name, text)
     if policy is None or _PERMISSION not in policy or not policy.keys() <= {_PERMISSION, _SOURCES}:
         raise InvalidParameterValue.of(text, name, _BAD_ALLOW)
     try:
@@ -95,7 +95,10 @@ def _is_queue(arn: str) -> bool:
     return queue is not None and limits.QUEUE_NAME.fullmatch(queue.name) is not None
 
 
-def _json_object(text: str) -> dict[str, object] | None:
+def _read_object(name: str, text: str) -> dict[str, object] | None:
+    """Returns the JSON object, or None if the text is none. Raises InvalidParameterValue if it is too long."""
+    if len(text) > limits.POLICY_SIZE_MAX:
+        raise InvalidParameterValue.of(text, name, f"Must have at most {limits.POLICY_SIZE_MAX} characters.")
     try:
         value = msgspec.json.decode(text)
     except ValueError, RecursionError:

@@ -127,7 +127,8 @@ def test_receive_count_of_redrive_policy_is_1_to_1000(count: object) -> None:
     [
         ("nope", "not a valid JSON map"),
         ("[]", "not a valid JSON map"),
-        ("[" * 100_000, "not a valid JSON map"),
+        ("[" * 8_192, "not a valid JSON map"),
+        ("[" * 8_193, "at most 8192 characters"),
         ('{"maxReceiveCount":1}', "does not contain mandatory attribute: deadLetterTargetArn"),
         (redrive_policy(deadLetterTargetArn=5), "Invalid value for deadLetterTargetArn"),
         (redrive_policy(deadLetterTargetArn="dead"), redrive_policy(deadLetterTargetArn="dead") + " for parameter"),
