@@ -1,4 +1,4 @@
-"""An HTTP client that retries as the standard mode of AWS's SDKs does, for a fraction of their CPU.
+"""An HTTP client that retries as botocore 1.45 does by default, for a fraction of its CPU. It has no quota of retries.
 
 `cqs.client` would not do for that: it never repeats a send whose outcome is unknown. Requests are not signed.
 """
@@ -17,8 +17,10 @@ from cqs.client import sns
 from cqs.client.wire import Response
 
 ATTEMPTS = 3
-BACKOFF_S = 1.0
-"""The longest pause before the second attempt. It doubles with each further one."""
+BACKOFF_S, THROTTLED_BACKOFF_S = 0.05, 1.0
+"""The longest pause before the second attempt, after an error and after throttling. It then doubles."""
+RETRY_AFTER_S_MAX = 5.0
+"""The most by which the header x-amz-retry-after lengthens a pause."""
 TIMEOUT_S = 60.0
 _SENDS = ("SendMessage", "SendMessageBatch", "Publish")
 _SNS_ACTIONS = ("CreateTopic", "Subscribe", "Publish")
@@ -48,16 +50,27 @@ class GaveUp(Exception):
     """A call's last attempt failed, or an error was not worth another one."""
 
 
+class _Response(Response):
+    """Also reads how long the server asks the client to wait."""
+
+    retry_after_s = 0.0
+
+    def on_header(self, name: bytes, value: bytes) -> None:
+        super().on_header(name, value)
+        if name.lower() == b"x-amz-retry-after":
+            self.retry_after_s = int(value) / 1_000
+
+
 class _Connection(asyncio.Protocol):
     """A keep-alive connection with one request at a time."""
 
     transport: asyncio.Transport
-    _response: Response
-    _answered: asyncio.Future[Response] | None = None
+    _response: _Response
+    _answered: asyncio.Future[_Response] | None = None
 
-    def exchange(self, request: bytes) -> asyncio.Future[Response]:
+    def exchange(self, request: bytes) -> asyncio.Future[_Response]:
         """The future raises OSError."""
-        self._response, self._answered = Response(), asyncio.get_running_loop().create_future()
+        self._response, self._answered = _Response(), asyncio.get_running_loop().create_future()
         self.transport.write(request)
         return self._answered
 
@@ -113,19 +126,19 @@ class RetryingClient:
                 numbered = f"{headers}amz-sdk-request: attempt={attempt}; max={ATTEMPTS}\r\n"
                 response = await self._post(numbered, body, self._send_timeout_s if action in _SENDS else TIMEOUT_S)
             except OSError as failure:
-                error = Error(action, 0, type(failure).__name__)
+                error, asked_s = Error(action, 0, type(failure).__name__), 0.0
             else:
                 if response.status == 200:
                     self._observe(None)
                     return _decode(response.body, is_sns)
-                error = Error(action, response.status, _find_code(response, is_sns))
+                error, asked_s = Error(action, response.status, _find_code(response, is_sns)), response.retry_after_s
             self._observe(error)
             if attempt == ATTEMPTS or not error.is_transient:
                 break
-            await asyncio.sleep(self._rng.random() * BACKOFF_S * 2 ** (attempt - 1))
+            await asyncio.sleep(choose_pause_s(error, attempt, asked_s, self._rng.random()))
         raise GaveUp(str(error))
 
-    async def _post(self, headers: str, body: bytes, timeout_s: float) -> Response:
+    async def _post(self, headers: str, body: bytes, timeout_s: float) -> _Response:
         """Raises OSError, of which TimeoutError is one."""
         authority = self._rng.choice(self._authorities)
         async with asyncio.timeout(timeout_s):
@@ -152,6 +165,13 @@ class RetryingClient:
         if connection.transport.is_closing():
             raise ConnectionResetError("it closed the connection")
         return connection
+
+
+def choose_pause_s(error: Error, attempt: int, asked_s: float, jitter: float) -> float:
+    """Returns the pause after a failed attempt. `asked_s` is the wait that the server asked for, and `jitter` is from 0
+    to 1."""
+    own_s: float = jitter * (THROTTLED_BACKOFF_S if error.is_throttling else BACKOFF_S) * 2 ** (attempt - 1)
+    return max(own_s, min(asked_s, own_s + RETRY_AFTER_S_MAX))
 
 
 def _decode(body: bytes, is_sns: bool) -> dict[str, Any]:

@@ -31,7 +31,7 @@ from cqs.api.auth.authenticator import Proxies
 from cqs.api.auth.cors import Origins
 from cqs.api.auth.refusal_log import RefusalLog
 from cqs.api.context import Context
-from cqs.api.errors import UNAVAILABLE, MethodNotAllowed
+from cqs.api.errors import RETRY_AFTER_S, UNAVAILABLE, MethodNotAllowed, build_retry_headers
 from cqs.api.families import Family, negotiate
 from cqs.api.gate import authorize_request
 from cqs.api.http.memory_budget import UNCOUNTED_BYTES
@@ -390,9 +390,10 @@ class Dispatcher:
             reply.headers.append(STANDBY)
         elif entry is UNAVAILABLE:
             self._failures.log(error, request_id, action)
-        if isinstance(error, RequestThrottled):
-            reply.headers.append((b"Retry-After", b"%d" % error.retry_after_s))
-            self.admission.shed_count += isinstance(error, Overloaded)
+        if entry.status in (429, 503):
+            wait_s = error.retry_after_s if isinstance(error, RequestThrottled) else RETRY_AFTER_S
+            reply.headers.extend(build_retry_headers(wait_s, self.engine.rng))
+        self.admission.shed_count += isinstance(error, Overloaded)
         return entry.query_code, reply
 
     def _refuse_other_service(self, request: Request, head: Head, request_id: str) -> tuple[str, Reply] | None:

@@ -8,6 +8,7 @@ conclude nothing about the outcome and should retry. As on AWS, JSON clients tha
 status 400 instead of an entry's own status, except for entries marked `is_http` and server faults.
 """
 
+import random
 from typing import NamedTuple
 
 from cqs import errors
@@ -239,6 +240,19 @@ _SNS_TEXTS: dict[type[SqsError], str] = {
     errors.BatchEntryIdsNotDistinct: "Two or more batch entries in the request have the same Id.",
     errors.BatchRequestTooLong: "The length of all the messages put together is more than the limit.",
 }
+
+
+RETRY_AFTER_S, JITTER_MS_MAX = 1, 500
+"""How long a client is asked to wait after status 503, and the most that is added to any wait."""
+
+
+def build_retry_headers(wait_s: int, rng: random.Random) -> list[tuple[bytes, bytes]]:
+    """Returns the headers that ask a client to wait before its next attempt.
+
+    botocore reads only AWS's own header, which is in milliseconds. Without it, all three attempts are over within
+    0.15 s. It adds no jitter to that wait, so the calls that were refused together would return together."""
+    wait_ms = 1_000 * wait_s + rng.randrange(JITTER_MS_MAX)
+    return [(b"Retry-After", b"%d" % wait_s), (b"x-amz-retry-after", b"%d" % wait_ms)]
 
 
 def to_sns_error(error: SqsError) -> tuple[WireError, str]:

@@ -8,15 +8,12 @@ from typing import Any
 
 import boto3
 from botocore import xform_name
-from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
 from tests.drills.client import Answer, Client
 from tests.drills.history import Call, History, Outcome
 from tests.drills.load import HELD_S, PROBE_S_MAX, Run
 
-RETRIES = {"mode": "standard", "total_max_attempts": 3}
-"""The default of AWS's SDKs. Older versions of boto3 make five attempts, further apart."""
 POLL_S, POLLERS = 20, 2
 RAISED = "boto3 showed an error"
 _THREADS_MAX = 32
@@ -24,12 +21,12 @@ _SINGLE = {"SendMessageBatch": "SendMessage", "DeleteMessageBatch": "DeleteMessa
 
 
 class Sdk:
-    """One boto3 client with its connections and its budget of retries. The history gets each attempt as a call, and
-    each error that the application sees as unmet. Must be closed."""
+    """One boto3 client with default settings, its connections and its budget of retries. The history gets each attempt
+    as a call, and each error that the application sees as unmet. Must be closed."""
 
     def __init__(self, port: int, history: History) -> None:
         session = boto3.Session("drill", "drill", region_name="us-east-1")
-        self._sqs = session.client("sqs", endpoint_url=f"http://127.0.0.1:{port}", config=Config(retries=dict(RETRIES)))
+        self._sqs = session.client("sqs", endpoint_url=f"http://127.0.0.1:{port}")
         self._sqs.meta.events.register("response-received", self._note_attempt)
         self._history = history
         self._threads, self._own = ThreadPoolExecutor(_THREADS_MAX), threading.local()

@@ -30,7 +30,7 @@ _PRIVATE_NAME = re.compile(
 network or a Kubernetes namespace, since a top-level domain has only letters."""
 _ANY_PORT = ":*"
 _PREFLIGHT_SECONDS = b"600"
-_EXPOSED = b"x-amzn-RequestId, x-amzn-query-error"
+_EXPOSED = b"x-amzn-RequestId, x-amzn-query-error, x-amz-retry-after"
 
 
 class Unsigned(Enum):

@@ -36,7 +36,10 @@ if TYPE_CHECKING:
     from aiohttp import web
 
 _TIMED_OUT = b"HTTP/1.1 408 Request Timeout\r\nConnection: close\r\nContent-Length: 0\r\n\r\n"
-FULL = b"HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nContent-Length: 0\r\nRetry-After: 1\r\n\r\n"
+FULL = (
+    b"HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nContent-Length: 0\r\n"
+    b"Retry-After: 1\r\nx-amz-retry-after: 1000\r\n\r\n"
+)
 IS_FORWARDED = "cqs.is_forwarded"
 """The key for `get_extra_info` that marks a connection from the other server of a pair."""
 LINE_ENDS = b"\r\n"

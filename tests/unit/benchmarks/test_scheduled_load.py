@@ -4,11 +4,13 @@ import asyncio
 import random
 import re
 from contextlib import asynccontextmanager
+from types import SimpleNamespace
 
 import pytest
+from botocore.retries import standard
 
 from benchmarks import retrying_client
-from benchmarks.retrying_client import Error, GaveUp, RetryingClient
+from benchmarks.retrying_client import Error, GaveUp, RetryingClient, choose_pause_s
 from benchmarks.scheduled_load import Ledger, Outcome, ScheduledLoad, Workload
 from benchmarks.sustained_rate import PROBES_MAX, RESOLUTION, Search
 from cqs.testing import Server
@@ -40,7 +42,22 @@ async def answering(*statuses):
 
 @pytest.fixture(autouse=True)
 def _skip_backoff(monkeypatch):
-    monkeypatch.setattr(retrying_client, "BACKOFF_S", 0)
+    monkeypatch.setattr(retrying_client, "choose_pause_s", lambda *_: 0)
+
+
+@pytest.mark.parametrize("asked_ms", [None, 1_200, 60_000])
+@pytest.mark.parametrize(("status", "code"), [(503, "ServiceUnavailable"), (429, "RequestThrottled")])
+def test_the_pauses_are_those_of_botocore(status, code, asked_ms):
+    detector = standard.ThrottlingErrorDetector(standard.RetryEventAdapter())
+    backoff = standard.ExponentialBackoff(random=lambda: 0.5, throttling_detector=detector)
+    response = SimpleNamespace(status_code=status, headers={"x-amz-retry-after": asked_ms})
+    operation = SimpleNamespace(error_shapes=[])
+
+    for attempt in (1, 2):
+        expected_s = backoff.delay_amount(
+            standard.RetryContext(attempt, operation, {"Error": {"Code": code}}, response)
+        )
+        assert choose_pause_s(Error("Publish", status, code), attempt, (asked_ms or 0) / 1_000, 0.5) == expected_s
 
 
 async def test_the_attempts_of_a_call_are_numbered_and_share_an_id():
