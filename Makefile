@@ -41,7 +41,7 @@ test: ## ten minutes: make check, and the central tests on a real Redis, Cassand
 test-slow: test-env provision ## twenty minutes: only the tests of CI that make test leaves out
 	@$(PY) -m tests --slow
 
-test-all: lint test-env .venv-cli/.done ## all tests, for a night: also rings, two data centres, all drills, other SDKs, long fuzzing (PART=drills SEED=7)
+test-all: lint test-env .venv-cli/.done .venv-celery/.done ## all tests, for a night: also rings, two data centres, all drills, other SDKs, long fuzzing (PART=drills SEED=7)
 	@.ci/provision --all
 	@$(PY) -m tests --all $(if $(PART),--part=$(PART)) $(if $(SEED),--seed=$(SEED))
 
@@ -101,7 +101,7 @@ audit-cluster: $(VENV)/.spark $(VENV)/.cluster ## the same on a cluster of Cassa
 	@$(PY) -m benchmarks.cluster_audit $(AUDIT)
 
 clean: ## remove environments, builds and the data of make run
-	rm -rf .venv .venv-query .venv-cli build dist .cqs .mypy_cache .ruff_cache .pytest_cache .hypothesis
+	rm -rf .venv .venv-query .venv-cli .venv-celery build dist .cqs .mypy_cache .ruff_cache .pytest_cache .hypothesis
 	find . -name __pycache__ -type d -prune -exec rm -rf {} +
 
 lint: $(VENV)/.dev
@@ -158,4 +158,10 @@ $(VENV)/.spark: $(VENV)/.dev
 .venv-cli/.done:
 	@echo "Installing the AWS CLI into .venv-cli ..." >&2
 	@.ci/venv .venv-cli 'awscli>=1.46,<2'
+	@touch $@
+
+# The versions that docs/guides/clients.md recommends: a worker on kombu 5.7.0 stops at its first failed receive.
+.venv-celery/.done:
+	@echo "Installing Celery into .venv-celery ..." >&2
+	@.ci/venv --tests .venv-celery 'celery[sqs]==5.6.*' 'kombu==5.6.*'
 	@touch $@

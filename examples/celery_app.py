@@ -1,6 +1,6 @@
 """Celery with CQS as its broker.
 
-    pip install 'celery[sqs]'
+    pip install 'celery[sqs]==5.6.*' 'kombu==5.6.*'   # kombu 5.7.0 stops receiving when the server restarts
     celery --workdir examples -A celery_app worker --loglevel info
     python examples/celery_app.py             # in another shell: one task for now, and one for later
 

@@ -2,7 +2,7 @@
 
     CQS_QUERY_PYTHON    a Python with botocore 1.31.80, the last version with the Query protocol
     CQS_AWSCLI          the `aws` command
-    CQS_CELERY_PYTHON   a Python with celery[sqs]; by default the one that runs the tests
+    CQS_CELERY_PYTHON   a Python with celery[sqs], in the versions that the guide to clients recommends
 
 If one is missing, the test is skipped as in tests/support/needs.py.
 """
@@ -10,7 +10,6 @@ If one is missing, the test is skipped as in tests/support/needs.py.
 import os
 import shutil
 import subprocess
-import sys
 from functools import cache
 from pathlib import Path
 
@@ -35,9 +34,9 @@ def awscli() -> Path:
 
 
 def celery_python() -> Path:
-    python = Path(os.environ.get("CQS_CELERY_PYTHON", sys.executable))
+    python = Path(os.environ.get("CQS_CELERY_PYTHON", _ROOT / ".venv-celery/bin/python"))
     if not _imports(python, "import celery, boto3, pycurl"):
-        absent(f"needs celery[sqs] under {python}", "make test, or set CQS_CELERY_PYTHON")
+        absent(f"needs celery[sqs] under {python}", "make test-all, or set CQS_CELERY_PYTHON")
     return python
 
 

@@ -11,9 +11,9 @@ _HERE = Path(__file__).parent
 
 
 @contextmanager
-def workers(python: Path, environment: dict[str, str], folder: Path) -> Iterator[None]:
+def workers(python: Path, environment: dict[str, str], folder: Path, pool: str = "threads") -> Iterator[None]:
     """Runs two workers, with their log files in `folder`."""
-    words = ["-A", "celery_app", "worker", "-Q", f"{TASKS},{LATE}", "--pool=threads", "--concurrency=4"]
+    words = ["-A", "celery_app", "worker", "-Q", f"{TASKS},{LATE}", f"--pool={pool}", "--concurrency=4"]
     words += ["--without-gossip", "--without-mingle", "--without-heartbeat", "--loglevel=info"]
     started = []
     for name in ("one", "two"):
