@@ -132,7 +132,7 @@ def _read_address(value: Scalar) -> tuple[int, int] | None:
         address = ip_address(value) if isinstance(value, str) else None
     except ValueError:
         return None
-    return address and (address.version, int(address))
+    return None if address is None else (address.version, int(address))
 
 
 _round_number = Projection(Part.ROUNDED).apply

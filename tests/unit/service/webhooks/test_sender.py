@@ -54,7 +54,7 @@ async def test_every_copy_that_a_receiver_refuses_is_kept(bench, monkeypatch, co
     topic, webhook, queue = await prepare(bench, *map(str, range(count)))
 
     async with Calls(bench, 404).sending(queue):
-        await eventually(lambda: len(bench.listener.posts) == count, 100)
+        await eventually(lambda: len(bench.listener.posts) == count)
 
     assert list_outcomes(bench) == ["kept"] * count
     assert (await recover(bench, topic, webhook).peek(None, 0)).total == count
