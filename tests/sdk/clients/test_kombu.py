@@ -3,12 +3,12 @@ that kombu gives a queue lets the topic in."""
 
 import json
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 
 from tests.integration.signed import KEYS, signed_server
-from tests.sdk.interpreters import celery_python
 from tests.sdk.toolchains import pointed_at
 
 pytestmark = pytest.mark.extended
@@ -22,7 +22,7 @@ def broadcast(tmp_path_factory):
     with signed_server(tmp_path_factory.mktemp("kombu"), "enforced") as server:
 
         def run(suffix):
-            command = [celery_python(), PROGRAM, server.endpoint.removeprefix("http://"), suffix, str(len(SENT))]
+            command = [sys.executable, PROGRAM, server.endpoint.removeprefix("http://"), suffix, str(len(SENT))]
             environment = pointed_at(server.endpoint, *KEYS["alice"])
             done = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=120)
             assert done.returncode == 0, done.stderr
