@@ -163,7 +163,7 @@ async def start(
         allowed_arns=allowed_arns,
         rate_max=rate_max,
         scope=scope,
-        owner=subscribers[0].account if source.account == KEPT_ACCOUNT else "",
+        owner=subscribers[0].account if subscribers and source.account == KEPT_ACCOUNT else "",
         started_ms=engine.clock.now_ms(),
     )
     async with _lock_source(engine, task):
