@@ -48,13 +48,16 @@ class Mover:
         self._copied = {one for lane in self.lanes for one in lane.checkpoint.split()[1:]}
         self._counting = Lock()
 
-    def move(self, messages: Iterable[PeekedMessage], delete: Delete, lane: int = 0) -> None:
-        """Moves the messages in their order. If that matters, it ends at the first one that is refused."""
+    def move(
+        self, messages: Iterable[PeekedMessage], delete: Delete, lane: int = 0, is_outdated: Callable[[], bool] = bool
+    ) -> None:
+        """Moves the messages in their order. If that matters, it ends at the first one that is refused. It also ends
+        after a batch if the rest `is_outdated`."""
         batch = Batch[PeekedMessage]()
         for message in messages:
             entry = self.to_entry(message)
             if not batch.add(entry, message):
-                if not self._move_batch(batch, delete, self.lanes[lane]):
+                if not self._move_batch(batch, delete, self.lanes[lane]) or is_outdated():
                     return
                 batch = Batch()
                 batch.add(entry, message)
@@ -119,14 +122,18 @@ class StoredMessages:
     """How many of the messages have stayed in the last pass because they, or earlier ones of their FIFO group, were
     in flight, or because it is not certain that they are deleted."""
     _last_address: str | None = None
+    _is_outdated: bool = False
 
     def move_all(self, *, is_following: bool = False) -> None:
-        """Makes one pass. `is_following` also moves the messages that have arrived since the first."""
-        self.waiting = 0
+        """Makes one pass. `is_following` also moves the messages that have arrived since the first.
+
+        Outside a pool, the pass ends early if a consumer has taken one of its messages. That consumer may have
+        processed the rest of the listing too, which the target would deliver again."""
+        self.waiting, self._is_outdated = 0, False
         if is_following:
             self._last_address = None
         with closing(self._list_movable()) as messages:
-            self.mover.move(messages, self._cancel)
+            self.mover.move(messages, self._cancel, is_outdated=lambda: self._is_outdated)
 
     def _list_movable(self) -> Generator[PeekedMessage]:
         is_fifo = self.mover.is_ordered and not self.is_pool
@@ -158,9 +165,10 @@ class StoredMessages:
         if failed := answer.get("Failed"):
             raise CqsError(f"a copied message was not deleted: {failed[0]['Message']}")
         outcomes = {int(one["Id"]): one["Outcome"] for one in answer["Successful"]}
-        if "in_flight" in outcomes.values():
-            self.mover.warn("a consumer of the source has received messages that are moved too; stop the consumers")
         gone = [one for index, one in enumerate(messages) if outcomes[index] == "cancelled"]
+        self._is_outdated = not self.is_pool and len(gone) < len(messages)
+        if self._is_outdated or "in_flight" in outcomes.values():
+            self.mover.warn("a consumer of the source may have got messages that are moved too; stop the consumers")
         self.waiting += len(messages) - len(gone)  # A pool does not find a stored message that its cache lacks.
         return gone
 

@@ -524,6 +524,26 @@ async def test_a_message_that_a_consumer_takes_during_its_move_is_stored_once(ol
     assert (await bodies(old, "orders"), await bodies(new, "orders")) == ([], ["a"])
 
 
+@pytest.mark.parametrize("name", ["jobs", "jobs.fifo"])
+async def test_what_a_consumer_has_processed_since_the_listing_is_not_moved(old, new, monkeypatch, name):
+    def consume(action, members):
+        if action == "ContinueImport" and members["Entries"] and members["Entries"][0]["MessageBody"] == "a":
+            with Client(url_of(old), environ={}) as client:
+                url = client.queue_url(name)
+                for one in client.call("ReceiveMessage", QueueUrl=url, MaxNumberOfMessages=5)["Messages"]:
+                    client.call("DeleteMessage", QueueUrl=url, ReceiptHandle=one["ReceiptHandle"])
+
+    await old.text("create", name)
+    await store(old, name, *({"MessageBody": body, "MessageGroupId": "g"} for body in "abcdefg"))
+    monkeypatch.setattr(limits, "IMPORT_ENTRIES_MAX", 2)
+    intercept(monkeypatch, consume)
+
+    result = await migrate(old, new, name, "--wait", "0")
+
+    assert (result.exit_code, "stop the consumers" in result.stderr) == (0, True)
+    assert (await bodies(old, name), await bodies(new, name)) == ([], list("abfg"))
+
+
 async def test_a_target_that_would_lose_times_and_encryption_gets_no_message(old, new, monkeypatch):
     await old.text("send", "orders", "a")
     intercept(monkeypatch, lambda action, _: action == "ContinueImport" and {"Checkpoint": ""})
