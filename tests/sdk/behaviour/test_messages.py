@@ -137,11 +137,17 @@ def test_deleting_again_succeeds(sqs: Any, new_queue: NewQueue) -> None:
     delete(sqs, url, message)
 
 
-@pytest.mark.parametrize("handle", ["garbage", "x" * 60, "ünicode", "a" * 10_000])
+@pytest.mark.parametrize("handle", ["garbage", "x" * 60, "ünicode", "a" * 1_000])
 def test_garbage_handle_is_refused(sqs: Any, new_queue: NewQueue, handle: str) -> None:
     text = f'The input receipt handle "{handle}" is not a valid receipt handle.'
     with refused("ReceiptHandleIsInvalid", text, "ReceiptHandleIsInvalid"):
         sqs.delete_message(QueueUrl=new_queue(), ReceiptHandle=handle)
+
+
+def test_huge_handle_is_refused_and_quoted_in_part(sqs, new_queue):
+    end = '" is not a valid receipt handle.'.rjust(1_998, "a")
+    with refused("ReceiptHandleIsInvalid", f"a...{end}", "ReceiptHandleIsInvalid"):
+        sqs.delete_message(QueueUrl=new_queue(), ReceiptHandle="a" * 10_000)
 
 
 def test_handle_with_one_changed_character_is_refused(sqs: Any, new_queue: NewQueue) -> None:
