@@ -25,6 +25,8 @@ from cqs.util.plural import counted
 
 WARNINGS_MAX = 10
 _REDRIVE = "RedrivePolicy"
+_INTERDEPENDENT = {"DeduplicationScope", "FifoThroughputLimit"}
+"""Attributes that are valid only together, so an edit of one applies both."""
 
 
 async def declare(
@@ -130,6 +132,8 @@ async def _apply_edits(engine: Engine, queue: Queue, declared: DeclaredQueue, en
     """Gives an existing queue the edited values, and returns it. The first time, all values count as edited. But a
     client may have raised the retention before, so that is not shortened then."""
     edited = entry.list_edited(queue.uid)
+    if edited & _INTERDEPENDENT:
+        edited |= _INTERDEPENDENT
     changes = parse_changes({name: text for name, text in declared.attributes.items() if name in edited})
     if declared.dead_letter and _REDRIVE in edited:
         changes["redrive"] = _build_redrive(engine, queue.key, declared)

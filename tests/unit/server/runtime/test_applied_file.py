@@ -7,7 +7,7 @@ import pytest
 
 from cqs.config.queues import read_queues
 from cqs.config.topics import read_topics
-from cqs.model.queue import QueueName
+from cqs.model.queue import DedupScope, QueueName
 from cqs.server.runtime import declared_queues, declared_topics
 from cqs.server.runtime.applied_file import AppliedFile
 from cqs.service import queues, revisibility, tags
@@ -157,3 +157,17 @@ async def test_a_stored_checkpoint_is_still_understood():
     await start(bench, QUEUES)
 
     assert find(bench) == queue
+
+
+async def test_an_edit_of_the_throughput_limit_also_applies_the_scope_that_it_needs():
+    bench, text = (
+        await make_bench(),
+        '[[queue]]\nname = "q.fifo"\nattributes = { DeduplicationScope = "messageGroup"%s }',
+    )
+    await start(bench, text % "")
+    key = QueueName(ACCOUNT, "q.fifo")
+    await queues.change_settings(bench.engine, bench.engine.registry.find(key), {"dedup_scope": DedupScope.QUEUE})
+
+    assert await start(bench, text % ', FifoThroughputLimit = "perMessageGroupId"') == []
+
+    assert bench.engine.registry.find(key).settings.dedup_scope is DedupScope.GROUP
