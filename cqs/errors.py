@@ -180,14 +180,13 @@ class OverLimit(SqsError):
 
 
 class QueueFull(OverLimit):
-    """Raised when a queue with a length limit refuses a message. `room` is how many of the call's messages fit."""
+    """Raised when a queue with a length limit refuses a message."""
 
-    def __init__(self, queue: str, messages_max: int, room: int = 0) -> None:
+    def __init__(self, queue: str, messages_max: int) -> None:
         super().__init__(
             f"The queue {queue} is full: its tag cqs:max-messages is {messages_max}. "
             "Send again when consumers have deleted messages, or raise the limit."
         )
-        self.room = room
 
 
 class MessageNotInflight(SqsError):

@@ -133,7 +133,7 @@ def _snippets(context: RequestContext, queue: Queue) -> Snippets:
     one = {"QueueUrl": url, "MessageId": ELLIPSIS, "DeleteOriginal": True}
     return labelled_snippets(
         context,
-        ("Redrive all", "StartMessageMoveTask", {"SourceArn": queue.arn}),
+        ("Redrive all, whatever the search", "StartMessageMoveTask", {"SourceArn": queue.arn}),
         ("Redrive one", "ResendMessage", one | {"DestinationQueueUrl": f"{url.rpartition('/')[0]}/{ELLIPSIS}"}),
         ("Delete", "ChangeMessages", {"QueueUrl": url, "MessageIds": [ELLIPSIS], "Change": Change.DELETE.value}),
     )

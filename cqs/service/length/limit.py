@@ -56,7 +56,7 @@ async def admit(engine: Engine, queue: Queue, wanted: int) -> int:
     return granted
 
 
-def refuse(engine: Engine, queue: Queue, count: int, room: int = 0) -> QueueFull:
+def refuse(engine: Engine, queue: Queue, count: int) -> QueueFull:
     """Counts and logs that the queue has refused this many messages, and returns the error for them."""
     assert queue.flow is not None and queue.flow.messages_max is not None
     stats, tally, now_s = engine.metrics.queues.meet(queue), engine.tallies[queue], engine.clock.monotonic_s()
@@ -64,7 +64,7 @@ def refuse(engine: Engine, queue: Queue, count: int, room: int = 0) -> QueueFull
     if now_s - tally.logged_s >= LOG_S:
         tally.logged_s = now_s
         _log.warning("queue_full", account=queue.account, queue=queue.name, limit=queue.flow.messages_max)
-    return QueueFull(queue.name, queue.flow.messages_max, room)
+    return QueueFull(queue.name, queue.flow.messages_max)
 
 
 async def _count_cached(engine: Engine, queue: Queue) -> tuple[int, list[Queue]]:

@@ -153,6 +153,8 @@ class Mover:
         for shard in source.list_readable() if is_short and scope.filter.is_empty and not walk.skipped else ():
             await engine.coherence.transfer.remove_vanished(shard, read_cutoff(scope).end)
         failure = walk.targets.failure or (explain_rest(left, walk.damaged) if left else "")
+        if failure and engine.registry.list_archive_sources(source):
+            failure += " Until they are moved or deleted, a repeat takes no messages that were archived later."
         return MoveStatus.FAILED if failure else MoveStatus.COMPLETED, failure
 
     async def _wait_for_held(self, source: Queue) -> bool:

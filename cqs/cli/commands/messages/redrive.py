@@ -174,7 +174,9 @@ def _warn_of_rest(session: Session, url: str, rest: MessageCounts | None) -> Non
     if rest is not None and any(rest):
         states = zip(rest, ("ready", "in flight", "delayed"), strict=True)
         left = ", ".join(f"{count:,} {state}" for count, state in states if count)
-        session.warn(f"left in {url.rpartition('/')[2]}: {left}; a redrive takes only what is ready when it starts")
+        session.warn(
+            f"left in {url.rpartition('/')[2]}: {left}; a redrive takes only what is ready when it first starts"
+        )
 
 
 def _start_task(
