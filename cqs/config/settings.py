@@ -232,7 +232,7 @@ class Bounds:
         "response.",
     )
     body_max: int = setting(
-        6_356_992,
+        7_405_568,
         values.size(2_000, 1_000_000_000),
         "Maximum size of a request body. The default fits every legal message, even with each character escaped.",
     )

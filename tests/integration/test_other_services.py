@@ -14,7 +14,7 @@ from cqs.testing import Server
 pytestmark = pytest.mark.slow
 
 OBJECT = {"Bucket": "photos", "Key": "cat.png"}
-LARGE_BYTES = 7_000_000
+LARGE_BYTES = 8_000_000
 
 
 @pytest.fixture(scope="module", params=["open", "signed"])

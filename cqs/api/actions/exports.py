@@ -12,6 +12,7 @@ from cqs.errors import InvalidParameterValue, ServiceUnavailable, StoreUnavailab
 from cqs.model import ids
 from cqs.model.pool import Selection
 from cqs.model.queue import Queue
+from cqs.service.engine import Engine
 from cqs.service.export_messages import COUNT_MAX, Cursor, Listing
 from cqs.service.peek import Peeked
 from cqs.service.pools import zones
@@ -37,16 +38,19 @@ async def export_messages(context: Context, request: ExportMessagesRequest) -> E
         raise
     found = [one for one in page.messages if not request.subscription_arn or is_copy(one.message)]
     return ExportMessagesResult(
-        messages=[_show(one, is_expired=one.message.address in page.expired) for one in found],
+        messages=[_show(context.engine, one, is_expired=one.message.address in page.expired) for one in found],
         damaged=ids.texts_of(page.damaged),
         partial=has_others and request.local_only,
         next_token=".".join(f"{one:x}" for one in (*page.cursor[:-1], *page.cursor.found)) if page.cursor else "",
     )
 
 
-def _show(peeked: Peeked, *, is_expired: bool) -> PeekedMessage:
-    shown = show_message(peeked)
-    return replace(shown, state=EXPIRED if is_expired else shown.state, encrypted=peeked.message.is_encrypted)
+def _show(engine: Engine, peeked: Peeked, *, is_expired: bool) -> PeekedMessage:
+    """Returns the message as it is exported. If its encryption is only feigned, it does not say that it has any."""
+    shown, is_encrypted = show_message(peeked), peeked.message.is_encrypted
+    has_sealing = engine.raw_store is not None and engine.raw_store is not engine.store
+    encrypted = None if is_encrypted and engine.tuning.is_encryption_feigned and not has_sealing else is_encrypted
+    return replace(shown, state=EXPIRED if is_expired else shown.state, encrypted=encrypted)
 
 
 async def _list_shards(context: Context, request: ExportMessagesRequest) -> Sequence[Queue | None]:

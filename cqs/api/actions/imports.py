@@ -33,7 +33,10 @@ async def import_messages(context: Context, request: ImportMessagesRequest) -> I
 
 async def continue_import(context: Context, request: ContinueImportRequest) -> ContinueImportResult:
     """Stores all entries or none, and advances the checkpoint from which an interrupted import resumes. Raises what
-    `cqs.service.import_checkpoints.advance` raises."""
+    `cqs.service.import_checkpoints.advance` raises. A call with only an empty id asks whether the server encrypts."""
+    can_encrypt = context.engine.tuning.is_all_encrypted or not context.engine.tuning.is_encryption_feigned
+    if request == ContinueImportRequest(import_id=""):
+        return ContinueImportResult(can_encrypt=can_encrypt)
     if request.queue_url and not request.subscription_arn:
         queue = await context.engine.coherence.registry_sync.reread(await _find_queue(context, request.queue_url))
         parse: _Parse = partial(_parse_entry, context, queue)
@@ -48,7 +51,6 @@ async def continue_import(context: Context, request: ContinueImportRequest) -> C
     checkpoint = await import_checkpoints.advance(
         context.engine, queue, request.import_id, old, old if failed else new, imports, context.caller.sender_id
     )
-    can_encrypt = context.engine.tuning.is_all_encrypted or not context.engine.tuning.is_encryption_feigned
     return ContinueImportResult(checkpoint=checkpoint, failed=failed, can_encrypt=can_encrypt)
 
 

@@ -18,8 +18,9 @@ from cqs.api.errors import (
 from cqs.api.request import Headers
 from cqs.model.limits import MESSAGE_SIZE_MAX
 
-_ESCAPED_MAX = 6
-"""Bytes of JSON that one byte of a message may take: `\\u0041`."""
+_ESCAPED_MAX = 7
+"""Bytes of JSON that one byte of a message may take. It takes six as `\\u0001`, and the import of a topic's envelope
+escapes that backslash again."""
 _ENVELOPE_MAX = 65_536
 
 

@@ -21,7 +21,7 @@ that CreateQueue fails if somebody else's queue has the name."""
 _LARGE_BODY = '"' * 2**20
 """The largest message. JSON escapes each of its characters, which doubles it."""
 _PASS_HOST = "let the proxy pass on the Host header (nginx: `proxy_set_header Host $http_host;`)"
-_ALLOW_BODIES = "let the proxy take 7 MB (nginx: `client_max_body_size 7m;`), and keep body_max at its default"
+_ALLOW_BODIES = "let the proxy take 8 MB (nginx: `client_max_body_size 8m;`), and keep body_max at its default"
 _WAIT_LONGER = "let the proxy wait 90 s for an answer (nginx: `proxy_read_timeout 90s;`, HAProxy: `timeout server 90s`)"
 CHECK_BALANCER = "check that a server is ready, and that the load balancer can resolve its name and reach it"
 

@@ -1,8 +1,11 @@
 """Converts the messages that a server lists or delivers into entries of an import. A copy gets a new message id, so a
 background job carries its first id in an attribute."""
 
+from collections.abc import Callable
+
 import msgspec
 
+from cqs.cli.transfer.export_format import QueueLine
 from cqs.model import digests, ids
 from cqs.model.jobs.job_id import JOB_ID, needs_job_id
 from cqs.model.message import Attribute
@@ -33,6 +36,17 @@ def to_import_entry(message: PeekedMessage, *, is_pool: bool = False, is_encrypt
         "Encrypted": is_encrypted if message.encrypted is None else message.encrypted,
     }
     return msgspec.convert(entry, ImportEntry, strict=False)
+
+
+def to_queue_entry(
+    message: PeekedMessage, queue: QueueLine, find_source: Callable[[str], QueueLine | None]
+) -> ImportEntry:
+    """Returns the entry for a message of this queue. Older exports and other servers do not tell which messages are
+    encrypted. A message then counts as encrypted if its queue is, or the queue that it came from, which `find_source`
+    finds by its ARN."""
+    source_arn = message.attributes.get("DeadLetterQueueSourceArn")
+    source = (find_source(source_arn) if source_arn and message.encrypted is None else None) or queue
+    return to_import_entry(message, is_pool=queue.is_pool, is_encrypted=queue.is_encrypted or source.is_encrypted)
 
 
 def read_arrival_ms(message: PeekedMessage) -> int:

@@ -15,13 +15,34 @@ from cqs.cli.transfer import Notify
 from cqs.client import CallFailed, Client
 from cqs.errors import CqsError
 from cqs.model import limits
-from cqs.shapes.extensions import ImportEntry
+from cqs.shapes.extensions import ImportEntry, PeekedMessage
 from cqs.shapes.transfer import ContinueImportResult
 
 BATCH_BYTES = limits.BATCH_SIZE_MAX // 2
 _PLAIN = (
     "this server checks no signatures, so it stores encrypted messages in plain text unless it has encrypt_messages"
 )
+
+
+class CannotEncrypt(CqsError):
+    """Raised for a message that its source keeps encrypted, and that the target would store in plain text."""
+
+    def __init__(self, holder: str = "the source") -> None:
+        super().__init__(
+            f"{holder} has encrypted messages, which the target would store in plain text because it checks no "
+            'signatures. Restart the target with encrypt_messages = true, or with auth = "signed", and run the command '
+            "again"
+        )
+
+
+def is_encryption_feigned(client: Client) -> bool:
+    """Returns whether the server says that it encrypts nothing. Raises CallFailed if it does not answer."""
+    try:
+        return client.call("ContinueImport", ImportId="", Entries=[]).get("CanEncrypt") is False
+    except CallFailed as error:
+        if not error.status or (error.is_transient and error.code == "ServiceUnavailable"):
+            raise
+        return False
 
 
 class Stored(NamedTuple):
@@ -46,7 +67,13 @@ class Destination:
             raise
         if found.can_encrypt is None:
             raise CqsError("the server would lose the times and the encryption of messages: upgrade it to this version")
-        self.checkpoint, self._must_warn = found.checkpoint, not found.can_encrypt
+        self.checkpoint, self._can_encrypt, self._must_warn = found.checkpoint, found.can_encrypt, not found.can_encrypt
+
+    def check_encryption(self, message: PeekedMessage) -> None:
+        """Raises CannotEncrypt if the message is known to be encrypted, and would not be here. Encryption that is only
+        inferred from a queue's attributes gets a warning from `store`: SQS and open servers report it by default."""
+        if message.encrypted and not self._can_encrypt:
+            raise CannotEncrypt
 
     def store(self, entries: Sequence[ImportEntry], build_checkpoint: Callable[[int], str]) -> Stored:
         """Stores a batch up to the first entry that is refused. `build_checkpoint` returns the checkpoint that follows

@@ -16,7 +16,7 @@ from typing import Protocol
 from msgspec.structs import replace
 
 from cqs.cli.transfer import Notify
-from cqs.cli.transfer.copying import to_import_entry
+from cqs.cli.transfer.copying import to_queue_entry
 from cqs.cli.transfer.export_format import BadLine, QueueLine
 from cqs.cli.transfer.pool_calls import read_own_limits, write_own_limits
 from cqs.cli.transfer.unused_tags import set_aside_unused
@@ -98,12 +98,9 @@ def find_dead_letter_arn(redrive_policy: str) -> str:
 
 
 def build_entry(message: PeekedMessage, target: Target, targets: Mapping[str, Target]) -> ImportEntry:
-    """Returns the entry that stores a message in this queue. Older exports and other servers do not tell which messages
-    are encrypted. A message then counts as encrypted if its queue is, or the queue that it came from."""
-    source_arn = message.attributes.get("DeadLetterQueueSourceArn", "")
-    source = targets.get(source_arn.rpartition(":")[2], target)
-    is_encrypted = target.line.is_encrypted or source.line.is_encrypted
-    entry = to_import_entry(message, is_pool=target.line.is_pool, is_encrypted=is_encrypted)
+    """Returns the entry that stores a message in this queue."""
+    entry = to_queue_entry(message, target.line, lambda arn: targets.get(arn.rpartition(":")[2], target).line)
+    source_arn = entry.dead_letter_queue_source_arn or ""
     return replace(entry, dead_letter_queue_source_arn=translate_arns(source_arn, target, targets) or None)
 
 

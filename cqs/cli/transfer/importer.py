@@ -125,6 +125,7 @@ class Importer:
         if was_stored or first.earlier.startswith(FINISHED):
             self._earlier += 1
             return
+        progress.destination.check_encryption(line.message)
         if isinstance(line, MessageLine):
             entry = build_entry(line.message, self._targets[line.queue], self._targets)
         else:

@@ -30,7 +30,7 @@ from cqs.cli.transfer.forecast import Forecast, Rules, add_dependents
 from cqs.cli.transfer.import_queues import Target, build_entry, find_dead_letter_arn
 from cqs.cli.transfer.importer import create_definitions
 from cqs.cli.transfer.listing import Lister
-from cqs.cli.transfer.mover import Mover, StoredMessages
+from cqs.cli.transfer.mover import Mover, StoredMessages, check_encryption
 from cqs.cli.transfer.topic_calls import list_subscriptions
 from cqs.client import CallFailed, Client
 from cqs.errors import CqsError
@@ -122,7 +122,8 @@ class Migration:
 
     def plan(self, names: Sequence[str], rules: Rules, *, is_dry_run: bool) -> None:
         """Reads the named queues and their dead-letter queues, or all queues and topics, and leaves out what the rules
-        refuse. A dry run also gives the warnings that `prepare` would give. Changes nothing."""
+        refuse. A dry run also gives the warnings that `prepare` would give. Changes nothing. Raises CannotEncrypt
+        if messages would lose their encryption."""
         with _naming("the source"):
             plan = self._read_definitions(names)
         self._warn_of_copies(plan.topics)
@@ -141,6 +142,8 @@ class Migration:
             refused = forecast.find_refused_queues([queue.line for queue in self.queues])
             self.topics, refused_topics = forecast.sort_topics(self.topics)
         self._leave_out(refused, refused_topics)
+        if listed := [queue.url for queue in self.queues if queue.is_listed and not queue.is_stopped]:
+            check_encryption(self._source, self._target, listed)
         if is_dry_run and self.queues:
             self._predict_takes_messages()
 
@@ -287,7 +290,7 @@ class Migration:
                 for lane in range(_count_lanes(queue))
             ]
         to_entry = partial(build_entry, target=target, targets=self._targets)
-        queue.mover = Mover(lanes, to_entry, _is_fifo(queue), lambda text: warn(f"{name}: {text}"), self._end_batch)
+        queue.mover = Mover(lanes, to_entry, _is_ordered(queue), lambda text: warn(f"{name}: {text}"), self._end_batch)
         if queue.is_listed:
             queue.stored = StoredMessages(self._source, queue.url, queue.mover, queue.line.is_pool)
 
@@ -404,13 +407,13 @@ def _to_listed(message: Message) -> PeekedMessage:
     )
 
 
-def _is_fifo(queue: QueueMove) -> bool:
-    return queue.line.name.endswith(".fifo")
+def _is_ordered(queue: QueueMove) -> bool:
+    return queue.line.name.endswith(".fifo") or queue.line.is_pool
 
 
 def _count_lanes(queue: QueueMove) -> int:
     """Returns how many threads can move the queue at once."""
-    return 1 if queue.is_listed or _is_fifo(queue) else THREADS
+    return 1 if queue.is_listed or _is_ordered(queue) else THREADS
 
 
 def _count_turns(queue: QueueMove) -> int:

@@ -14,7 +14,7 @@ from hashlib import blake2b
 from threading import Lock
 
 from cqs.cli.transfer import Notify
-from cqs.cli.transfer.destination import Batch, Destination
+from cqs.cli.transfer.destination import Batch, CannotEncrypt, Destination, is_encryption_feigned
 from cqs.cli.transfer.listing import DAMAGED, Lister
 from cqs.client import CallFailed, Client
 from cqs.errors import CqsError
@@ -55,6 +55,7 @@ class Mover:
         after a batch if the rest `is_outdated`."""
         batch = Batch[PeekedMessage]()
         for message in messages:
+            self.lanes[lane].check_encryption(message)
             entry = self.to_entry(message)
             if not batch.add(entry, message):
                 if not self._move_batch(batch, delete, self.lanes[lane]) or is_outdated():
@@ -119,8 +120,8 @@ class StoredMessages:
     is_pool: bool
     tenant: str | None = None
     waiting: int = 0
-    """How many of the messages have stayed in the last pass because they, or earlier ones of their FIFO group, were
-    in flight, or because it is not certain that they are deleted."""
+    """How many of the messages have stayed in the last pass because they, or earlier ones of their FIFO group or
+    zone, were in flight, or because it is not certain that they are deleted."""
     _last_address: str | None = None
     _is_outdated: bool = False
 
@@ -153,7 +154,7 @@ class StoredMessages:
                 lack(f"message {message.address} has expired, and waits for its dead-letter queue")
             elif message.state == "in_flight" or group in held:
                 self.waiting += 1
-                if is_fifo:
+                if self.mover.is_ordered:
                     held.add(group)
             else:
                 yield message
@@ -171,6 +172,19 @@ class StoredMessages:
             self.mover.warn("a consumer of the source may have got messages that are moved too; stop the consumers")
         self.waiting += len(messages) - len(gone)  # A pool does not find a stored message that its cache lacks.
         return gone
+
+
+def check_encryption(source: Client, target: Client, urls: Iterable[str], tenant: str | None = None) -> None:
+    """Raises CannotEncrypt if one of these queues of a CQS has an encrypted message that the target would store in
+    plain text. It reads the messages only if the target encrypts nothing. Also raises CallFailed."""
+    with naming_target():
+        if not is_encryption_feigned(target):
+            return
+    for url in urls:
+        messages = Lister(source, lambda _: None).list_stored(QueueUrl=url, Tenant=tenant)
+        # A server that does not tell of one message tells of none.
+        if next((one.encrypted for one in messages if one.encrypted is not False), None):
+            raise CannotEncrypt(url.rpartition("/")[2])
 
 
 @contextmanager

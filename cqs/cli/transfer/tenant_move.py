@@ -13,24 +13,29 @@ A move may be killed between any two calls and run again, from any machine:
 
 import hashlib
 import secrets
+from collections.abc import Callable
 from dataclasses import dataclass
+from functools import cache, partial
 from time import sleep
 from typing import Any
 
 import msgspec
 
 from cqs.cli.transfer import Notify
-from cqs.cli.transfer.copying import to_import_entry
+from cqs.cli.transfer.copying import to_queue_entry
 from cqs.cli.transfer.destination import Destination
+from cqs.cli.transfer.export_format import QueueLine
 from cqs.cli.transfer.listing import Lister
-from cqs.cli.transfer.mover import Mover, StoredMessages, naming_target
+from cqs.cli.transfer.mover import Mover, StoredMessages, check_encryption, naming_target
 from cqs.cli.transfer.pool_calls import OwnLimits, find_tenant, write_own_limits
-from cqs.client import Client
+from cqs.client import CallFailed, Client
 from cqs.errors import CqsError
 from cqs.shapes.extensions import ImportEntry, PeekedMessage
 from cqs.util.plural import counted
 
 POLL_S = 0.5
+POLLS_MAX = 60
+"""How often the count of messages in flight is read before the store is read again, whatever that count says."""
 
 
 class SamePool(CqsError):
@@ -51,6 +56,12 @@ class Place:
         tags: dict[str, str] = self.call("ListQueueTags").get("Tags", {})
         return tags.get(key)
 
+    def describe(self) -> QueueLine:
+        """Returns the queue's attributes and tags."""
+        attributes = self.call("GetQueueAttributes", AttributeNames=["All"])["Attributes"]
+        arn = attributes["QueueArn"]
+        return QueueLine(arn.rpartition(":")[2], arn, attributes, self.call("ListQueueTags").get("Tags", {}))
+
     def identify(self) -> tuple[str, str, str]:
         """Returns the pool's account, name and time of creation, which pools of different servers may share."""
         found = self.call("GetQueueAttributes", AttributeNames=["QueueArn", "CreatedTimestamp"])["Attributes"]
@@ -69,7 +80,8 @@ class Move:
         self._note = f"cqs-move:{hashlib.sha256(tenant.encode(errors='replace')).hexdigest()[:16]}"
 
     def check(self) -> None:
-        """Raises CallFailed unless both are pools, SamePool if they are the same."""
+        """Raises CallFailed unless both are pools, SamePool if they are the same, and CannotEncrypt if messages would
+        lose their encryption."""
         find_tenant(self._source.client, self._source.url, self._tenant)
         with naming_target():
             find_tenant(self._target.client, self._target.url, self._tenant)
@@ -77,6 +89,7 @@ class Move:
         self._target_account = identity[0]
         if identity == self._source.identify() and self._is_tag_shared():
             raise SamePool("--to names the pool that the tenant is in")
+        check_encryption(self._source.client, self._target.client, [self._source.url], self._tenant)
 
     def is_tenant_known(self) -> bool:
         """Returns whether either pool has messages or limits of the tenant, or a move of it was begun."""
@@ -108,7 +121,8 @@ class Move:
         def show() -> None:
             self._show(f"moving: {counted(mover.moved, 'message')}")
 
-        mover = Mover([lane], self._build_entry, is_ordered=True, warn=lambda _: None, after_batch=show)
+        to_entry = partial(self._build_entry, source.describe(), cache(self._find_source))
+        mover = Mover([lane], to_entry, is_ordered=True, warn=lambda _: None, after_batch=show)
         stored = StoredMessages(source.client, source.url, mover, is_pool=True, tenant=self._tenant)
         if own := self._pause():
             with naming_target():
@@ -120,13 +134,21 @@ class Move:
                 raise CqsError(next(iter(mover.refused.values())))
             if not stored.waiting:
                 break
-            self._show(f"waiting for {counted(stored.waiting, 'message')} in flight")
-            sleep(POLL_S)
+            self._show(f"waiting for {counted(stored.waiting, 'message')} in flight, or behind one that is")
+            self._wait_for_consumers()
         mover.finish()
         write_own_limits(source.client, source.url, self._tenant, {})
         source.call("UntagQueue", TagKeys=[self._note])
         if self._is_any_stored():
             self._warn("messages that were sent during the move stay at the source")
+
+    def _wait_for_consumers(self) -> None:
+        """Waits until the tenant has no message in flight, for at most POLLS_MAX polls. It asks only for a count, since
+        a pass reads the whole pool from the store."""
+        for _ in range(POLLS_MAX):
+            sleep(POLL_S)
+            if not find_tenant(self._source.client, self._source.url, self._tenant).get("InFlight"):
+                return
 
     def _name_source(self) -> str:
         return " ".join(("move", *self._source.identify(), self._tenant))
@@ -159,8 +181,21 @@ class Move:
             del own["Paused"]
         return own
 
-    def _build_entry(self, message: PeekedMessage) -> ImportEntry:
-        entry = to_import_entry(message, is_pool=True)
+    def _find_source(self, arn: str) -> QueueLine | None:
+        """Returns the queue that a dead letter came from, or None if it is gone or the caller may not read it."""
+        client = self._source.client
+        try:
+            url = client.find_queue(arn)
+            return Place(client, url).describe() if url else None
+        except CallFailed as error:
+            if not error.status or error.is_transient:
+                raise
+            return None
+
+    def _build_entry(
+        self, pool: QueueLine, find_source: Callable[[str], QueueLine | None], message: PeekedMessage
+    ) -> ImportEntry:
+        entry = to_queue_entry(message, pool, find_source)
         if f":{self._target_account}:" in (entry.dead_letter_queue_source_arn or ""):
             return entry
         return msgspec.structs.replace(entry, dead_letter_queue_source_arn=None)

@@ -6,6 +6,7 @@ import pytest
 
 from cqs.auth.encryption import Cipher
 from cqs.auth.key_ring import KeyRing
+from cqs.client import Client
 from cqs.coherence.sealing import Sealing
 from cqs.model import limits
 from cqs.model.message import Message
@@ -18,6 +19,8 @@ from cqs.telemetry.journal.values import flatten_sends
 from tests.contract.moves.kinds import archive
 from tests.contract.moves.site import OTHER_ACCOUNT, open_site, silence_logs
 from tests.contract.store.home import Maker
+from tests.protocol.measured import measured
+from tests.support.shell import Shell
 from tests.unit.service.topics.publishing import create_topic, publish, subscribe
 
 
@@ -28,6 +31,13 @@ async def site(clock, monkeypatch):
     await store.open()
     async with open_site(store, clock) as site:
         yield site
+
+
+@pytest.fixture
+async def open_shell():
+    """Runs commands on a default server, which only feigns encryption."""
+    async with measured(seed=1_000) as node:
+        yield Shell(node)
 
 
 async def list_plain_bodies(site, account):
@@ -66,6 +76,68 @@ async def test_a_refused_copy_is_encrypted_if_its_topic_or_queue_is_also_after_a
 
     found = [await list_plain_bodies(site, account) for account in (dead.account, OTHER_ACCOUNT, KEPT_ACCOUNT)]
     assert found == ([(1, []), (1, []), (0, [])] if policy else [(0, []), (0, []), (2, [])])
+
+
+async def fill_pool(shell):
+    """Makes a pool with a plain message, and then an encrypted one."""
+    await shell.text("create", "jobs", "-t", "cqs:pool=true")
+    await shell.text("send", "jobs", "public", "--group", "acme")
+    await shell.text("set", "jobs", "-a", "SqsManagedSseEnabled=true")
+    await shell.text("send", "jobs", "secret", "--group", "acme")
+
+
+async def list_bodies(shell):
+    return [one["Body"] for one in await shell.json("peek", "jobs")]
+
+
+async def test_a_tenant_stays_encrypted_if_its_server_does_not_tell_which_messages_are(site, monkeypatch):
+    await fill_pool(site.shell)
+    await site.shell.text("create", "large", "-t", "cqs:pool=true")
+    call = Client.call
+
+    def call_older(client, action, **members):
+        answer = call(client, action, **members)
+        for one in answer.get("Messages", ()):
+            one.pop("Encrypted", None)
+        return answer
+
+    monkeypatch.setattr(Client, "call", call_older)
+    await site.shell.text("move-tenant", "jobs", "acme", "--to", "large")
+
+    assert await list_plain_bodies(site, site.shell.account) == (2, [])
+
+
+@pytest.mark.parametrize("way", ["migrate", "dry run", "file", "pipe", "move-tenant"])
+async def test_a_server_that_feigns_encryption_gets_no_encrypted_message(site, open_shell, tmp_path, way):
+    await fill_pool(site.shell)
+    await open_shell.text("create", "jobs", "-t", "cqs:pool=true")
+    (file := tmp_path / "export").write_text(await site.shell.text("export", "jobs"))
+    url = f"http://127.0.0.1:{open_shell.node.door.port}/{open_shell.account}/jobs"
+    shell, *arguments = {
+        "migrate": (open_shell, "migrate", "--from", site.endpoint),
+        "dry run": (open_shell, "migrate", "--from", site.endpoint, "--dry-run"),
+        "file": (open_shell, "import", str(file)),
+        "pipe": (open_shell, "import"),
+        "move-tenant": (site.shell, "move-tenant", "jobs", "acme", "--to", url),
+    }[way]
+
+    result = await shell.run(*arguments, given=file.read_text())
+
+    assert (result.exit_code, "Restart the target with encrypt_messages" in str(result.exception)) == (1, True)
+    assert await list_bodies(open_shell) == (["public"] if way == "pipe" else [])
+    assert await list_bodies(site.shell) == ["public", "secret"]
+
+
+@pytest.mark.parametrize("way", ["migrate", "import"])
+async def test_messages_whose_encryption_was_feigned_move_into_another_open_server(open_shell, way):
+    async with measured() as node:
+        await fill_pool(source := Shell(node))
+        if way == "migrate":
+            await open_shell.text("migrate", "--from", f"http://127.0.0.1:{node.door.port}")
+        else:
+            await open_shell.text("import", given=await source.text("export"))
+
+    assert await list_bodies(open_shell) == ["public", "secret"]
 
 
 async def test_a_fifo_topic_deduplicates_across_a_switch_of_its_encryption(site):

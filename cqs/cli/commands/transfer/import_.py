@@ -3,6 +3,7 @@
 import os
 import stat
 from collections.abc import Iterable, Iterator
+from functools import cache
 from io import UnsupportedOperation
 from typing import IO
 
@@ -13,9 +14,11 @@ from cqs.cli.commands.progress import showing_progress
 from cqs.cli.commands.server_command import Session, retrying_command, with_epilog
 from cqs.cli.commands.transfer.lockout import warn_of_lockout
 from cqs.cli.transfer import Notify
-from cqs.cli.transfer.export_format import BadLine, Line, QueueLine, TopicLine, decode_lines
+from cqs.cli.transfer.destination import CannotEncrypt, is_encryption_feigned
+from cqs.cli.transfer.export_format import BadLine, CopyLine, Line, MessageLine, QueueLine, TopicLine, decode_lines
 from cqs.cli.transfer.importer import Importer
 from cqs.cli.transfer.verification import check_lines
+from cqs.client import Client
 from cqs.errors import CqsError, UnreadableText
 from cqs.util.text import read_lines
 
@@ -29,7 +32,8 @@ the differences.
 A message keeps its body, attributes, group, order, encryption, deduplication id, receive count and dead-letter source,
 the time of its arrival, and the time at which it is due. It gets a new id, sender and sent time, but a job keeps its
 id. Retention and maxReceiveCount count from the import. A message that was in flight can be received at once. The
-import passes cqs:max-messages, and stops at a message that its queue can't hold back until it is due.
+import ignores the limit cqs:max-messages. It stops at a message whose remaining delay is too long for its queue. It
+refuses encrypted messages if the server would store them in plain text.
 
 A webhook is pending until its receiver confirms again. One with a password is subscribed only if its owner exported it
 with --file. A copy that a subscriber refused, or that waited for a webhook, is kept until `cqs topic redrive` sends it.
@@ -55,7 +59,7 @@ def command(session: Session, path: str, skip: int, restart: bool, no_verify: bo
     name = STDIN_NAME if path == STDIN else path
     with click.open_file(path, "rb") as file, showing_progress() as show:
         if not no_verify and _is_regular(file):
-            _verify(file, name, show)
+            _verify(file, name, show, skip, session.client)
         # No refusal: scripts edit the definitions in an export, and that has never needed an option.
         on_change = None if no_verify else lambda: session.warn(_CHANGED)
         importer = Importer(session.client, show, session.warn, skip, is_restart=restart)
@@ -84,11 +88,16 @@ def _is_regular(file: IO[bytes]) -> bool:
         return False
 
 
-def _verify(file: IO[bytes], name: str, show: Notify) -> None:
-    """Checks the whole file, and then seeks back to where it began. Raises CqsError."""
-    start = file.tell()
+def _verify(file: IO[bytes], name: str, show: Notify, skip: int, client: Client) -> None:
+    """Checks the whole file, and that the server would encrypt the encrypted messages after the first `skip`. Then it
+    seeks back to where it began. Raises CqsError."""
+    start, seen, is_feigned = file.tell(), 0, cache(lambda: is_encryption_feigned(client))
     try:
-        for number, _ in check_lines(decode_lines(read_lines(file, name))):
+        for number, line in check_lines(decode_lines(read_lines(file, name))):
+            if isinstance(line, MessageLine | CopyLine):
+                seen += 1
+                if seen > skip and line.message.encrypted and is_feigned():
+                    raise BadLine(number, str(CannotEncrypt()))
             if number % 100 == 0:
                 show(f"verifying: line {number}")
     except (BadLine, UnreadableText) as error:

@@ -31,7 +31,8 @@ queue whose dead-letter queue is. The others move, and the command then fails. C
 create it in CQS first. A warning names each subscription that is left out, such as one by lambda or sms. --dry-run
 gives the same warnings, but cannot foresee a refusal for the target's permissions or other queues.
 
-A message that CQS refuses stays at the source; in a FIFO queue, so do all after it.
+A message that CQS refuses stays at the source; in a FIFO queue or a pool, so do all after it. If another CQS has
+encrypted messages that this server would store in plain text, the command and --dry-run fail before anything changes.
 
 From another CQS, the command moves the messages that a queue holds when its turn comes, also delayed and paused ones.
 It does not hide them, so stop the consumers first. From any other server it receives the messages, and each attempt

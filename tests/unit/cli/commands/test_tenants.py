@@ -7,7 +7,7 @@ from contextlib import closing
 import pytest
 
 from cqs.cli.commands.endpoint import client_of
-from cqs.cli.transfer import tenant_move
+from cqs.cli.transfer import migration, tenant_move
 from cqs.client import Client
 from cqs.errors import CqsError
 from cqs.model import ids, limits
@@ -173,6 +173,51 @@ async def test_move_waits_for_messages_in_flight_and_leaves_new_sends(here, monk
     assert [one["Body"] for one in await source.peek()] == ["late"]
     found = {one["Body"]: one.get("VisibleAt") for one in await target.peek()}
     assert found == {"fails": here.node.bench.clock.now_ms() + HOUR_MS}
+
+
+@pytest.mark.parametrize("command", ["move-tenant", "migrate"])
+async def test_no_message_overtakes_one_of_its_zone_that_is_in_flight(here, there, monkeypatch, command):
+    source, target = await Pool.create(here), await Pool.create(there)
+    for body in "abc":
+        await source.send("acme/a", body)
+    handle, loop = (await source.receive())["ReceiptHandle"], asyncio.get_running_loop()
+    await source.send("acme/b", "other")
+    early = []
+
+    async def give_up():
+        if not early:
+            early.extend(one["Body"] for one in await target.peek())
+            await source.call("ChangeMessageVisibility", ReceiptHandle=handle, VisibilityTimeout=0)
+
+    for module in (tenant_move, migration):
+        monkeypatch.setattr(module, "sleep", lambda _: asyncio.run_coroutine_threadsafe(give_up(), loop).result())
+    if command == "migrate":
+        await there.text("migrate", "jobs", "--from", source.endpoint)
+    else:
+        await here.text("move-tenant", "jobs", "acme", "--to", target.url)
+
+    received = [(await target.receive())["Body"] for _ in range(4)]
+    assert (early, [one for one in received if one != "other"]) == (["other"], ["a", "b", "c"])
+
+
+async def test_move_does_not_read_the_store_again_while_a_message_is_in_flight(here, monkeypatch):
+    source, _ = await Pool.create(here), await Pool.create(here, "large")
+    await source.send("acme", "slow")
+    handle, loop = (await source.receive())["ReceiptHandle"], asyncio.get_running_loop()
+    actions, reads = [], []
+
+    def sleep(_):
+        reads.append(actions.count("ExportMessages"))
+        if len(reads) == 5:
+            asyncio.run_coroutine_threadsafe(source.call("DeleteMessage", ReceiptHandle=handle), loop).result()
+
+    monkeypatch.setattr(tenant_move, "sleep", sleep)
+    monkeypatch.setattr(
+        Client, "call", lambda one, action, **rest: actions.append(action) or _call(one, action, **rest)
+    )
+    await here.text("move-tenant", "jobs", "acme", "--to", "large")
+
+    assert reads == [reads[0]] * 5
 
 
 async def test_large_messages_are_moved_in_several_calls(here):

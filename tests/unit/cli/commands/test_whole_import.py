@@ -12,6 +12,7 @@ from tests.protocol.measured import measured
 from tests.support.shell import Shell
 from tests.unit.cli.commands.exports import LINES, VERSION_1, bodies, failure
 from tests.unit.cli.commands.running import Killed
+from tests.unit.service.topics.publishing import create_topic, publish, subscribe
 
 QUEUES = ("jobs", "jobs-dead", "steps.fifo")
 
@@ -39,6 +40,19 @@ async def test_a_changed_export_fails_and_as_a_file_writes_nothing(shell, tmp_pa
     assert reason in error and error.endswith("Nothing was imported.")
     assert (await shell.text("ls")).split() == ["orders", "orders.fifo"]
     assert reason in await failure(shell, "import", given="".join(lines))
+
+
+async def test_the_largest_kept_copy_is_imported(shell):
+    bench, message = shell.node.bench, "\1" * limits.MESSAGE_SIZE_MAX
+    topic = await create_topic(bench, MaximumMessageSize=str(limits.MESSAGE_SIZE_MAX))
+    await subscribe(bench, topic, "orders", is_raw=False)
+    await publish(bench, topic, message)
+    other = Shell(shell.node, "111122223333")
+
+    await other.text("import", given=await shell.text("export"))
+
+    *_, copy, _ = (await other.text("export")).splitlines()
+    assert json.loads(json.loads(copy)["Message"]["Body"])["Message"] == message
 
 
 async def test_changed_attributes_fail_unless_the_file_is_said_to_be_edited(shell):
