@@ -22,16 +22,16 @@ class _Refused(Exception):
 
 
 class Targets:
-    """Chooses the targets of messages, which it must get in their order. If a message of a FIFO group stays, so do the
-    later ones of that group."""
+    """Chooses the targets of messages, which it must get in their order. If a message stays in a FIFO queue, so do the
+    later ones of its group. A kept copy that is refused again holds nothing back, as at its publish: it may never
+    become valid, and it can't be deleted alone."""
 
     def __init__(self) -> None:
         self.subscribers: Sequence[Subscriber] = ()
         """The subscriptions to which the task returns their undelivered copies."""
         self.stayed = 0
         self._first_reason = self._cure = ""
-        self._stuck_groups: set[tuple[str, str | None]] = set()
-        """Each with the ARN of the FIFO queue that keeps its order."""
+        self._stuck_groups: set[str | None] = set()
 
     @property
     def failure(self) -> str:
@@ -51,8 +51,7 @@ class Targets:
             target = engine.registry.of_arn(task.target_arn or message.source_arn or "")
         else:
             target = await owner.find_queue(engine)
-        ordered = [(one.arn, message.group) for one in (source, target) if one and one.settings.is_fifo]
-        if self._stuck_groups.isdisjoint(ordered):
+        if message.group not in self._stuck_groups:
             try:
                 if owner is None:
                     return _check_target(task, source, target, message), message
@@ -61,7 +60,7 @@ class Targets:
                 if not self.stayed:
                     self._first_reason = f"{refusal.code}: Message {message.message_id} {refusal.why}."
                     self._cure = refusal.cure
-                self._stuck_groups.update(ordered)
+                self._stuck_groups.update([message.group] if source.settings.is_fifo else ())
         self.stayed += 1
         return None
 
