@@ -19,7 +19,7 @@ NEEDS = {
     "send jobs --lines -a cqs.priority=1": "sqs:SendMessage",
     "receive orders --visibility 0": "sqs:ReceiveMessage",
     "peek jobs": "sqs:ReceiveMessage",
-    "create new -t team=a": "sqs:CreateQueue",
+    "create new -t team=a": "sqs:CreateQueue sqs:TagQueue",
     "set orders -t team=a --untag stage": "sqs:TagQueue sqs:UntagQueue",
     "purge orders --yes": "sqs:PurgeQueue",
     "ls --with-messages": "sqs:ListQueues",

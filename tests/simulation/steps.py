@@ -132,7 +132,7 @@ STEPS = {
     "sweep": Step("coherence.recovery.sweep.Sweep.build_loops", returns([]), ("kill_node",)),
     "stored leases": Step(
         "coherence.loading.loader.to_entry",
-        lambda real: lambda queue, one, now_ms: real(queue, replace(one, lease=None), now_ms),
+        lambda real: lambda queue, one, *rest: real(queue, replace(one, lease=None), *rest),
         (EMPTIED,),
     ),
     "top-ups": Step("coherence.loading.top_up.TopUps.run", answers(), (WINDOW,)),
