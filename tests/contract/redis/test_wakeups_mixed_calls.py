@@ -81,11 +81,14 @@ class Day:
         return sum(node.engine.waiters.asleep(self.queue.uid) for node in self.nodes)
 
     async def may_be_received(self) -> bool:
-        """In a FIFO group, only the messages before the first one in flight."""
+        """In a FIFO group, only the messages before the first one in flight, and only if they were received before."""
         cache, shard = self.nodes[0].engine.cache, shard_of(self.queue)
         ready = (await cache.peek(shard, State.READY, None, 1_000)).entries
         locks = (await cache.peek(shard, State.IN_FLIGHT, None, 1_000)).entries if shard.is_fifo else []
-        return any(all(one.sequence < lock.sequence for lock in locks if lock.group == one.group) for one in ready)
+        return any(
+            all(one.receive_number and one.sequence < lock.sequence for lock in locks if lock.group == one.group)
+            for one in ready
+        )
 
 
 @pytest.mark.parametrize("seed", range(5))
