@@ -256,7 +256,7 @@ class MoveTask(msgspec.Struct, frozen=True, kw_only=True):
     status: MoveStatus = MoveStatus.RUNNING
     moved: int = 0
     to_move: int = 0
-    """How many messages a task moves that was stored without a scope."""
+    """How many messages the task moves if it has no scope, or if a version that does not know scopes runs it."""
     scope: MoveScope | None = None
     expiries_removed: int = 0
     stayed: int = 0

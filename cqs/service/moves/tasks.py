@@ -139,8 +139,12 @@ async def start(
         raise InvalidParameterValue.of(rate_max, "MaxNumberOfMessagesPerSecond", reason)
     if len(msgspec.json.encode(wanted)) > FILTER_BYTES_MAX:
         raise InvalidParameterValue(f"The filters of a redrive may have {FILTER_BYTES_MAX:,} bytes in all.")
+    is_plain = wanted is None and not subscribers and not engine.registry.list_archive_sources(source)
     wanted, arns = wanted or EVERYTHING, () if target_arn else tuple(one.arn for one in subscribers)
-    await engine.cluster.require(SUBSCRIPTION_MOVES if arns else MOVE_SCOPES)
+    if arns and not engine.cluster.is_standalone:  # An older standby that takes over moves none of the copies.
+        await engine.cluster.require(SUBSCRIPTION_MOVES)
+    elif not (is_plain or is_of_subscription):
+        await engine.cluster.require(MOVE_SCOPES)
     await _fill(engine, source)
     if confirmed is None:
         await refresh(engine)
@@ -162,6 +166,7 @@ async def start(
         target_arn=target_arn,
         allowed_arns=allowed_arns,
         rate_max=rate_max,
+        to_move=(confirmed.total or 0) if is_plain else 0,
         scope=scope,
         owner=subscribers[0].account if subscribers and source.account == KEPT_ACCOUNT else "",
         started_ms=engine.clock.now_ms(),

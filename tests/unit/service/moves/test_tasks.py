@@ -36,6 +36,7 @@ async def test_started_task_is_listed_and_stored() -> None:
         source_uid=dead.uid,
         target_arn=orders.arn,
         rate_max=5,
+        to_move=2,
         scope=MoveScope(EVERYTHING, task.scope.end_id, 2, cutoff=task.scope.end_id),
         started_ms=bench.clock.now_ms(),
     )
