@@ -97,7 +97,11 @@ def test_copies_are_kept_without_redis_and_beside_the_last_release(tmp_path, cas
             arn = old.call_sns("ListSubscriptionsByTopic", TopicArn=topic)["SubscriptionArn"]
             (copy,) = wait_until(lambda: new.call("PeekKeptCopies", SubscriptionArn=arn)["Copies"])
             assert json.loads(copy["Body"])["Message"] == large
-            check_kept(new, old, expected)
+            old.call("CreateQueue", QueueName="gone")
+            with pytest.raises(Rejected, match="need a newer version of CQS"):
+                new.call("RedriveSubscription", SubscriptionArn=arn)
+        with new:
+            check_kept(new, new, expected)
 
 
 @pytest.mark.slow
