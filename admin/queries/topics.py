@@ -123,7 +123,7 @@ def find_subscriber(context: RequestContext, topic: Topic, subscription: Subscri
 def build_recovery(context: RequestContext, topic: Topic, subscription: Subscription) -> Recovery:
     """Builds the `Recovery` that shows and redrives the subscription's undelivered copies. The viewer acts as a user of
     the subscriber's account. Raises AccessDenied if the viewer may not see that account."""
-    account, console = _get_account(subscription), context.console
+    account, console = subscription.subscriber_account, context.console
     if not context.viewer.sees(account):
         whose = f"{subscription.endpoint} is not a queue" if subscription.is_queue else "This is not a subscription"
         raise AccessDenied(f"{whose} of your account.")
@@ -133,11 +133,6 @@ def build_recovery(context: RequestContext, topic: Topic, subscription: Subscrip
         context.queue_named(queue.key, permission)
 
     return Recovery(console.engine, Mode(console.about.mode), caller, authorize_queue, topic, subscription)
-
-
-def _get_account(subscription: Subscription) -> str:
-    name = name_of_arn(subscription.endpoint) if subscription.is_queue else None
-    return name.account if name else subscription.owner
 
 
 async def count_kept(context: RequestContext, topic: Topic, subscription: Subscription) -> int:
@@ -197,7 +192,7 @@ async def list_troubled(context: RequestContext) -> list[Trouble]:
                         brief = problems.find_problem(
                             mode, topic, one, engine.registry.get, context.now_ms, is_brief=True
                         )
-                        found.append(_Troubled(bare, _get_account(one), one.is_webhook, trouble, brief))
+                        found.append(_Troubled(bare, one.subscriber_account, one.is_webhook, trouble, brief))
         return found
 
     def weigh(rows: list[_Troubled]) -> int:

@@ -31,10 +31,8 @@ async def show_task(context: RequestContext) -> web.StreamResponse:
     BadInput, ResourceNotFound."""
     task = await find_task(context, context.query("handle"))
     cancel = ("CancelMessageMoveTask", {"TaskHandle": task.handle})
-    command, is_kept = (
-        f"redrive --cancel {shlex.quote(named(context, task.source_arn))}",
-        task.source.account == KEPT_ACCOUNT,
-    )
+    command = f"redrive --cancel {shlex.quote(named(context, task.source_arn))}"
+    is_kept = task.source.account == KEPT_ACCOUNT
     return context.page(
         "move.html",
         move=describe_task(context, task),

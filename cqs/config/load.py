@@ -92,9 +92,8 @@ def load_schema[S: Schema](
         asked.add(name)
         return _read(known[name], outside[name]) if name in outside else known[name].default
 
-    changed_ms = (
-        read_change_time(Path(os.path.expanduser(path))) if path else 0
-    )  # First, or a replaced file would pass for newer.
+    # The time is read before the file, or a file that is replaced now would pass for newer.
+    changed_ms = read_change_time(Path(os.path.expanduser(path))) if path else 0
     table, deviations = read_file(path, environ, get_setting) if path else ({}, [])
     warnings += [f"config: file {path}: {text}" for text in deviations]
     queue_tables, topic_tables = table.pop("queue", []), table.pop("topic", [])

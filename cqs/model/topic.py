@@ -15,7 +15,7 @@ import msgspec
 
 from cqs.model import limits
 from cqs.model.message import Attribute
-from cqs.model.queue import GENERATION_BITS, Queue, Settings
+from cqs.model.queue import GENERATION_BITS, Queue, Settings, name_of_arn
 
 KEPT_ACCOUNT = "kept"
 """The account of the internal queues that keep the messages which a subscriber refused (`cqs.service.topics.kept`)."""
@@ -74,6 +74,12 @@ class Subscription(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     @property
     def is_webhook(self) -> bool:
         return self.protocol in WEBHOOK_PROTOCOLS
+
+    @property
+    def subscriber_account(self) -> str:
+        """The account of the subscribed queue, or else of the subscription's owner."""
+        name = name_of_arn(self.endpoint) if self.is_queue else None
+        return name.account if name else self.owner
 
     @property
     def queue_arns(self) -> list[str]:

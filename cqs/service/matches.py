@@ -96,12 +96,14 @@ async def scan(
                 if (peeked := loaded.get(one.address)) is None:
                     if (queue.with_shard(one.shard).storage_id, one.address) in engine.store.damage:
                         damaged.append(one.address)
-                        stuck.update([one.entry.group] if is_fifo else ())
+                        if is_fifo:
+                            stuck.add(one.entry.group)
                     continue
                 if is_wanted(peeked.message):
                     if peeked.state is not State.READY or one.address not in cutoff:
                         hidden += one.address in cutoff
-                        stuck.update([one.entry.group] if is_fifo else ())
+                        if is_fifo:
+                            stuck.add(one.entry.group)
                     elif one.entry.group in stuck:
                         held += 1
                     else:
@@ -139,8 +141,7 @@ async def is_any(engine: Engine, queue: Queue, is_wanted: Condition, within: Fil
 async def _list_by_address(
     engine: Engine, queue: Queue, within: Filter, start: int, end: int
 ) -> AsyncIterator[Batch[_Placed]]:
-    for shard in queue.list_readable():
-        await engine.coherence.filler.fill_for_peek(shard)
+    await peek.fill_shards(engine, queue)
     while start < end:
         page, shards = await shard_pages.peek(engine, queue, None, start - 1 if start else None, SCAN_DEFAULT)
         start = ids.END if page.after is None or page.after + 1 >= end else page.after + 1

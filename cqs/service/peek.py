@@ -139,7 +139,7 @@ async def list_entries(
     is_browsing: bool = False,
 ) -> shard_pages.Listing:
     """Returns a page of entries. If `within` has a range of times, only that range is listed, and always by address."""
-    await _fill(engine, queue)
+    await fill_shards(engine, queue)
     if not within.is_timed:
         return await (shard_pages.browse if is_browsing else shard_pages.peek)(engine, queue, state, after, limit)
     after = min(max(after or 0, within.start - 1), ids.END - 2)
@@ -271,7 +271,8 @@ async def search(
     return found, all(are_whole)
 
 
-async def _fill(engine: Engine, queue: Queue) -> None:
+async def fill_shards(engine: Engine, queue: Queue) -> None:
+    """Loads the queue's shards into the cache, as far as a listing needs that."""
     for shard in queue.list_readable():
         await engine.coherence.filler.fill_for_peek(shard)
 

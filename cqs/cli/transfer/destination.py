@@ -35,12 +35,17 @@ class CannotEncrypt(CqsError):
         )
 
 
+def is_outage(error: CallFailed) -> bool:
+    """Returns whether a call got no answer or found the server unavailable, and so tells nothing of what it can do."""
+    return not error.status or (error.is_transient and error.code == "ServiceUnavailable")
+
+
 def is_encryption_feigned(client: Client) -> bool:
     """Returns whether the server says that it encrypts nothing. Raises CallFailed if it does not answer."""
     try:
         return client.call("ContinueImport", ImportId="", Entries=[]).get("CanEncrypt") is False
     except CallFailed as error:
-        if not error.status or (error.is_transient and error.code == "ServiceUnavailable"):
+        if is_outage(error):
             raise
         return False
 

@@ -23,7 +23,7 @@ from uuid import uuid4
 import msgspec
 
 from cqs.cli.transfer import Notify
-from cqs.cli.transfer.destination import Destination
+from cqs.cli.transfer.destination import Destination, is_outage
 from cqs.cli.transfer.export_format import BadLine, QueueLine, TopicLine
 from cqs.cli.transfer.exporter import Exporter, ExportPlan
 from cqs.cli.transfer.forecast import Forecast, Rules, add_dependents
@@ -195,7 +195,7 @@ class Migration:
             self._source.call("ExportMessages", QueueUrl=queue.url)
             self._source.call("CancelMessages", QueueUrl=queue.url, Entries=[{"Id": "0", "MessageId": ids.text_of(1)}])
         except CallFailed as error:
-            if not error.status or (error.is_transient and error.code == "ServiceUnavailable"):
+            if is_outage(error):
                 raise
             return False
         return True

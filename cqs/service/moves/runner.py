@@ -150,8 +150,9 @@ class Mover:
         if left and (walk.moved or await self._wait_for_held(source)):
             self._walk = Walk()
             return MoveStatus.RUNNING, ""
-        for shard in source.list_readable() if is_short and scope.filter.is_empty and not walk.skipped else ():
-            await engine.coherence.transfer.remove_vanished(shard, read_cutoff(scope).end)
+        if is_short and scope.filter.is_empty and not walk.skipped:
+            for shard in source.list_readable():
+                await engine.coherence.transfer.remove_vanished(shard, read_cutoff(scope).end)
         failure = walk.targets.failure or (explain_rest(left, walk.damaged) if left else "")
         if failure and engine.registry.list_archive_sources(source):
             failure += " Until they are moved or deleted, a repeat takes no messages that were archived later."

@@ -60,7 +60,8 @@ class Targets:
                 if not self.stayed:
                     self._first_reason = f"{refusal.code}: Message {message.message_id} {refusal.why}."
                     self._cure = refusal.cure
-                self._stuck_groups.update([message.group] if source.settings.is_fifo else ())
+                if source.settings.is_fifo:
+                    self._stuck_groups.add(message.group)
         self.stayed += 1
         return None
 

@@ -158,6 +158,7 @@ async def start(
         subscription_arns=arns,
         is_of_subscription=is_of_subscription,
     )
+    is_of_kept_copies = is_of_subscription and source.account == KEPT_ACCOUNT
     task = MoveTask(
         handle=_write_handle(engine, source_arn),
         source=source.key,
@@ -168,7 +169,7 @@ async def start(
         rate_max=rate_max,
         to_move=(confirmed.total or 0) if is_plain else 0,
         scope=scope,
-        owner=subscribers[0].account if subscribers and source.account == KEPT_ACCOUNT else "",
+        owner=subscribers[0].subscription.subscriber_account if is_of_kept_copies else "",
         started_ms=engine.clock.now_ms(),
     )
     async with _lock_source(engine, task):

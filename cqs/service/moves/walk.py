@@ -11,7 +11,7 @@ The lease keeps a consumer of the source from getting a message that is also mov
     takes m: it is hidden, and stays                                      m is delivered from both queues
 """
 
-from collections.abc import AsyncGenerator, Sequence
+from collections.abc import AsyncGenerator, Container, Sequence
 from itertools import groupby
 
 from msgspec.structs import replace
@@ -78,31 +78,49 @@ class Walk:
         transfer = engine.coherence.transfer
         taken, hidden = await transfer.take(shard, [one.address for one in messages])
         try:
-            batches: dict[int, tuple[Queue, list[Move]]] = {}
-            revived: set[int] = set()
-            for message in messages:
-                if message.address in hidden:
-                    self.hidden += 1
-                    self._busy_groups.update([message.group] if shard.settings.is_fifo else ())
-                elif message.group in self._busy_groups:
-                    self.held += message.address in taken
-                elif message.address in taken and (chosen := await self.targets.choose(engine, task, shard, message)):
-                    target, move = chosen[0], _build_move(engine, task, shard, *chosen)
-                    batches.setdefault(target.uid, (target, []))[1].append(move)
-                    revived.update([move.message.address] if move.message.body != message.body else ())
-            for target, moves in () if _is_cancelling(engine, task) else batches.values():
-                room = await limit.admit(engine, target, len(moves))
-                arrived = await transfer.move(shard, target, moves[:room])
-                self.moved += len(arrived)
-                engine.moves.count(task.handle, len(arrived), sum(one.address in revived for one in arrived))
-                for move in moves[:room]:
-                    del taken[move.old_address]
-                if room < len(moves):
-                    raise limit.refuse(engine, target, len(moves) - room)
+            batches, revived = await self._plan(engine, shard, task, messages, taken, hidden)
+            if not _is_cancelling(engine, task):
+                for target, moves in batches:
+                    room = await limit.admit(engine, target, len(moves))
+                    arrived = await transfer.move(shard, target, moves[:room])
+                    self.moved += len(arrived)
+                    engine.moves.count(task.handle, len(arrived), sum(one.address in revived for one in arrived))
+                    for move in moves[:room]:
+                        del taken[move.old_address]
+                    if room < len(moves):
+                        raise limit.refuse(engine, target, len(moves) - room)
         except Exception:
             await transfer.release(shard, taken)
             raise
         await transfer.release(shard, taken)
+
+    async def _plan(
+        self,
+        engine: Engine,
+        shard: Queue,
+        task: MoveTask,
+        messages: Sequence[Message],
+        taken: Container[int],
+        hidden: Container[int],
+    ) -> tuple[list[tuple[Queue, list[Move]]], set[int]]:
+        """Returns the moves for each target, and the new addresses of the jobs that lose their expiry. It counts the
+        messages that stay."""
+        batches: dict[int, tuple[Queue, list[Move]]] = {}
+        revived: set[int] = set()
+        for message in messages:
+            if message.address in hidden:
+                self.hidden += 1
+                if shard.settings.is_fifo:
+                    self._busy_groups.add(message.group)
+            elif message.group in self._busy_groups:
+                self.held += message.address in taken
+            elif message.address in taken and (chosen := await self.targets.choose(engine, task, shard, message)):
+                target, restored = chosen
+                move = _build_move(engine, task, shard, target, restored)
+                batches.setdefault(target.uid, (target, []))[1].append(move)
+                if move.message.body != message.body:
+                    revived.add(move.message.address)
+        return list(batches.values()), revived
 
 
 def _is_cancelling(engine: Engine, task: MoveTask) -> bool:

@@ -33,12 +33,6 @@ class Subscriber(NamedTuple):
     def arn(self) -> str:
         return self.topic.build_arn(self.subscription)
 
-    @property
-    def account(self) -> str:
-        """The account of the subscribed queue, or of the webhook's owner."""
-        name = name_of_arn(self.subscription.endpoint) if self.subscription.is_queue else None
-        return name.account if name else self.subscription.owner
-
     async def find_queue(self, engine: Engine) -> Queue | None:
         """Returns the subscribed queue, if it exists, or a webhook's backlog. Raises as `queues.create`."""
         if self.subscription.is_queue:
