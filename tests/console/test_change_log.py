@@ -5,6 +5,7 @@ import csv
 import io
 import json
 import os
+import threading
 from collections.abc import AsyncIterator
 from pathlib import Path
 from unittest.mock import Mock
@@ -69,10 +70,13 @@ async def test_the_console_records_what_changed_as_the_api_does(desk: Desk) -> N
 
 
 async def test_concurrent_lines_share_a_write(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    log, append = ChangeLog(tmp_path), Mock(wraps=change_log._append)
+    log, all_added, write = ChangeLog(tmp_path), threading.Event(), change_log._append
+    append = Mock(side_effect=lambda *arguments: all_added.wait(10) and write(*arguments))
     monkeypatch.setattr(change_log, "_append", append)
 
-    await asyncio.gather(*(log.add(line(number)) for number in range(50)))
+    adding = asyncio.gather(*(log.add(line(number)) for number in range(50)))
+    asyncio.get_running_loop().call_soon(all_added.set)
+    await adding
 
     assert (append.call_count, len((await log.find(ChangeQuery(), 100))[0])) == (2, 50)
 

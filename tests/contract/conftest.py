@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+import redis
 
 from cqs.store.cassandra import Options
 from cqs.testing.clock import ManualClock
@@ -20,9 +21,18 @@ def clock() -> ManualClock:
 
 
 @pytest.fixture(scope="session")
-def redis_process() -> Iterator[redis_server.RedisProcess]:
-    """One real Redis for all tests; each test leaves it empty."""
+def shared_redis() -> Iterator[redis_server.RedisProcess]:
     yield from redis_server.session()
+
+
+@pytest.fixture
+def redis_process(shared_redis: redis_server.RedisProcess) -> Iterator[redis_server.RedisProcess]:
+    """One real Redis for all tests, which each finds empty."""
+    yield shared_redis
+    leaked = shared_redis.leaked()
+    with redis.Redis(unix_socket_path=shared_redis.path) as admin:
+        admin.flushall()
+    assert not leaked, f"keys without an expiry: {leaked}"
 
 
 @pytest.fixture

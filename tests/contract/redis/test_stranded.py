@@ -39,5 +39,3 @@ async def test_what_the_line_misses_is_seen(redis_process: RedisProcess, group: 
                 admin.ltrim(line, 1, 1)
 
         assert await stranded(bench) == (3 if is_fifo else 2)
-        with redis.Redis(unix_socket_path=redis_process.path) as admin:
-            admin.flushall()
