@@ -12,10 +12,11 @@ So a repeat of a publish that broke off is no duplicate, and FIFO queues that ha
                                       confirms
 """
 
+import asyncio
 from collections.abc import Sequence
 from contextlib import AsyncExitStack, suppress
 from functools import partial
-from typing import NamedTuple
+from typing import NamedTuple, cast
 
 from msgspec.structs import replace
 
@@ -53,6 +54,14 @@ async def publish(
         return await (retries.run_in_turn(engine, origin.invocation, attempt) if origin.invocation else attempt())
     except StoreBehind as error:
         raise Overloaded from error
+
+
+async def publish_all(
+    engine: Engine, compiled: CompiledTopic, publishes: Sequence[tuple[Sequence[Notification], Origin]]
+) -> Sequence[list[Published] | Exception]:
+    """Serves a group of calls to one topic, and returns in order what `publish` returns or raises for each."""
+    results = await asyncio.gather(*[publish(engine, compiled, *call) for call in publishes], return_exceptions=True)
+    return cast("list[list[Published] | Exception]", results)
 
 
 async def _attempt(
