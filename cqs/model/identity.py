@@ -11,6 +11,7 @@ are immutable. `version` counts their changes and makes writes conditional, so t
 
 import re
 from enum import StrEnum
+from functools import cached_property
 
 import msgspec
 
@@ -198,7 +199,7 @@ class Circumstances(msgspec.Struct, frozen=True, kw_only=True):
     """With `protocol`, the subscriber that the call is about."""
 
 
-class Caller(msgspec.Struct, frozen=True, kw_only=True):
+class Caller(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     """Identifies who makes a request."""
 
     account: str
@@ -219,7 +220,7 @@ class Caller(msgspec.Struct, frozen=True, kw_only=True):
     def arn(self) -> str:
         return f"arn:aws:iam::{self.account}:user/{self.user}" if self.user else f"arn:aws:iam::{self.account}:root"
 
-    @property
+    @cached_property
     def sender_id(self) -> str:
         """Returns the SenderId of its messages: the user's id, as on AWS, or without a user the account."""
         return self.user_id or self.account

@@ -12,7 +12,7 @@ waiting receives, events and metrics see one queue.
 """
 
 from enum import StrEnum
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from sys import intern
 from urllib.parse import unquote
 
@@ -29,6 +29,7 @@ UNTIL_RESUMED = 1 << 52
 """The value of `paused_until_ms` for a pause that lasts until the queue is resumed."""
 SHARED_MAX = 256
 """How many recent settings, and sets of tags, are kept to be shared."""
+_SHARDS_SHARED_MAX = 4_096
 
 
 class DedupScope(StrEnum):
@@ -75,7 +76,7 @@ class RedriveAllow(msgspec.Struct, frozen=True):
     source_arns: tuple[str, ...] = ()
 
 
-class Settings(msgspec.Struct, frozen=True, kw_only=True):
+class Settings(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     """Holds the attributes that a user can set. Defaults are SQS's. Times in ms, sizes in bytes."""
 
     is_fifo: bool = False
@@ -96,12 +97,47 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
     dedup_scope: DedupScope = DedupScope.QUEUE
     throughput_limit: ThroughputLimit = ThroughputLimit.QUEUE
 
-    @property
+    @cached_property
     def asks_for_encryption(self) -> bool:
         return self.is_sse_asked or bool(self.kms_key_id)
 
 
-class Queue(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+class Shard(msgspec.Struct, frozen=True, gc=False, cache_hash=True):
+    """A shard is the part of a queue that lives on one cache server. Its messages are stored and cached under
+    `storage_id`, which changes with each purge (a new generation)."""
+
+    storage_id: int
+    is_fifo: bool = False
+    number: int = 0
+    """The shard's number within its queue, from 0."""
+    term: int = 0
+    """A number that changes whenever the shard moves to another cache server, so that old data there is never used. It
+    is set only in calls to a server (`cqs.model.sharding.server_list`)."""
+
+
+class _Derived:
+    """Holds what follows from the fields of a `Queue` and is needed for every call. These are not fields, so they are
+    neither stored nor compared, and each new value of the queue computes its own."""
+
+    __slots__ = ("_others", "cache_shard", "is_limited", "is_plain", "key", "pool_version", "shard_uid", "storage_id")
+
+    key: QueueName
+    storage_id: int
+    """The 63-bit id under which this shard's messages are stored and cached."""
+    shard_uid: int
+    """Identifies the shard across purges."""
+    cache_shard: Shard
+    is_plain: bool
+    """Whether it is a standard queue that is neither a pool nor sharded."""
+    is_limited: bool
+    """Whether it has a rate or a concurrency."""
+    pool_version: int
+    """The version of the pool's settings, or 0 if it is no pool."""
+    _others: dict[int, Queue] | None
+    """The values for its other shards. Only shard 0 keeps them, since a cycle of queues would never be freed."""
+
+
+class Queue(_Derived, msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """Describes a queue, without its messages, to every layer below the API. Equal parts are shared between queues:
     never change `tags`."""
 
@@ -140,20 +176,18 @@ class Queue(msgspec.Struct, frozen=True, kw_only=True, gc=False):
         force_setattr(self, "region", intern(self.region))
         force_setattr(self, "settings", _share_settings(self.settings))
         force_setattr(self, "tags", _share_tags(*self.tags.items()))
+        shard, flow = _share_shard(self.uid, self.generation, self.settings.is_fifo, self.shard), self.flow
+        force_setattr(self, "key", QueueName(self.account, self.name))
+        force_setattr(self, "storage_id", shard.storage_id)
+        force_setattr(self, "shard_uid", derive_uid(self.uid, self.shard) if self.shard else self.uid)
+        force_setattr(self, "cache_shard", shard)
+        force_setattr(self, "is_plain", not shard.is_fifo and self.pool is None and self.layout is None)
+        force_setattr(self, "is_limited", flow is not None and bool(flow.rate or flow.concurrency))
+        force_setattr(self, "pool_version", 0 if self.pool is None else self.pool.version)
+        force_setattr(self, "_others", {} if self.layout and not self.shard else None)
 
-    @property
-    def key(self) -> QueueName:
-        return QueueName(self.account, self.name)
-
-    @property
-    def storage_id(self) -> int:
-        """Returns the 63-bit id under which this shard's messages are stored and cached."""
-        return derive_storage_id(self.uid, self.generation, self.shard)
-
-    @property
-    def shard_uid(self) -> int:
-        """Identifies the shard across purges."""
-        return derive_uid(self.uid, self.shard) if self.shard else self.uid
+    def __copy__(self) -> Queue:
+        return self
 
     @property
     def readable_count(self) -> int:
@@ -166,7 +200,10 @@ class Queue(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
     def with_shard(self, number: int) -> Queue:
         """Returns this queue, standing for that shard; it need not be in the layout."""
-        return self if number == self.shard else msgspec.structs.replace(self, shard=number)
+        if number == self.shard:
+            return self
+        others = {} if self._others is None else self._others
+        return others.get(number) or others.setdefault(number, msgspec.structs.replace(self, shard=number))
 
     def list_readable(self) -> list[Queue]:
         """Returns the shards that hold the queue's messages, in order."""
@@ -185,27 +222,12 @@ class Queue(msgspec.Struct, frozen=True, kw_only=True, gc=False):
         """Returns the time when its pause ends by itself; None if it has no timed pause."""
         return self.paused_until_ms if 0 < self.paused_until_ms < UNTIL_RESUMED else None
 
-    @property
-    def is_plain(self) -> bool:
-        """Returns whether it is a standard queue that is neither a pool nor sharded."""
-        return not self.settings.is_fifo and self.pool is None and self.layout is None
-
-    @property
-    def is_limited(self) -> bool:
-        """Returns whether it has a rate or a concurrency."""
-        return self.flow is not None and bool(self.flow.rate or self.flow.concurrency)
-
     def find_backoff(self, ended_ms: int) -> Backoff | None:
         """Returns the back-off that follows a lease which ends at this time."""
         for past in self.past_backoffs:
             if ended_ms <= past.until_ms:
                 return past.backoff
         return self.flow.backoff if self.flow else None
-
-    @property
-    def pool_version(self) -> int:
-        """Returns the version of the pool's settings, or 0 if it is no pool."""
-        return 0 if self.pool is None else self.pool.version
 
     @property
     def dead_letters_expired(self) -> bool:
@@ -239,6 +261,12 @@ def _share_settings(settings: Settings) -> Settings:
 @lru_cache(SHARED_MAX)
 def _share_tags(*items: tuple[str, str]) -> dict[str, str]:
     return dict(items)
+
+
+@lru_cache(_SHARDS_SHARED_MAX)
+def _share_shard(uid: int, generation: int, is_fifo: bool, number: int) -> Shard:
+    """A call looks its shard up in many dictionaries, which find the same object without comparing it."""
+    return Shard(derive_storage_id(uid, generation, number), is_fifo, number)
 
 
 def derive_storage_id(queue_uid: int, generation: int, shard: int = 0) -> int:

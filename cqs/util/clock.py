@@ -24,11 +24,10 @@ class SystemClock:
 
     __slots__ = ()
 
+    monotonic_s = staticmethod(time.monotonic)
+
     def now_ms(self) -> int:
         return time.time_ns() // 1_000_000
-
-    def monotonic_s(self) -> float:
-        return time.monotonic()
 
     async def sleep(self, duration_s: float) -> None:
         await asyncio.sleep(duration_s)
