@@ -52,7 +52,7 @@ async def match(context: RequestContext, form: Form) -> web.StreamResponse:
     given = _read(form.replace({"group": form.word("group") or "any"}), compiled.topic)
     checked = notification_rules.check_all(compiled.topic, [given])
     (matches,) = await context.console.engine.topics.match(compiled, checked)
-    return await show_publish(context, form, matches=matches)
+    return await show_publish(context, form, matches=[one.subscription for one in matches])
 
 
 def _read(form: Form, topic: Topic) -> Notification:

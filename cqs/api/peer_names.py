@@ -20,7 +20,10 @@ from cqs.model import limits
 from cqs.model.identity import ACCOUNT_ID, Mode
 from cqs.shapes.shape import Shape
 
-_ARN = re.compile(rf"(arn:aws:(?:sqs|sns)):([\w-]{{0,64}}):((?:{PEER_ACCOUNT})?):([\w.:-]{{1,300}})", re.ASCII)
+_ARN = re.compile(
+    rf"(arn:aws:(?:sqs|sns)):(?![\w-]+:[0-9]{{12}}:)([\w-]{{0,64}}):((?:{PEER_ACCOUNT})?):([\w.:-]{{1,300}})", re.ASCII
+)
+"""Matches an ARN that lacks its region or a valid account."""
 _QUOTED_ARN = re.compile(r'(?<=")arn:aws:sqs:[^"]{1,300}(?=")')
 _POLICIES = ("RedrivePolicy", "RedriveAllowPolicy")
 _ARN_MEMBERS = ("topic_arn", "target_arn", "resource_arn", "subscription_arn", "endpoint")
@@ -56,12 +59,12 @@ def translate_sns_input(context: Context, given: Shape) -> Shape:
     """Translates the ARNs in the input of any action of SNS."""
     if context.access.mode is not Mode.OPEN:
         return given
-    members = msgspec.structs.asdict(given)
-    changes: dict[str, object] = {
-        name: translate_arn(context, members[name]) for name in _ARN_MEMBERS if members.get(name)
-    }
-    if "attributes" in members:
-        changes["attributes"] = translate_attributes(context, members["attributes"])
-    if name := members.get("attribute_name"):
-        changes["attribute_value"] = translate_attributes(context, {name: members["attribute_value"]})[name]
-    return msgspec.structs.replace(given, **changes)
+    changes: dict[str, object] = {}
+    for name in _ARN_MEMBERS:
+        if (arn := getattr(given, name, None)) and _ARN.fullmatch(arn):
+            changes[name] = translate_arn(context, arn)
+    if attributes := getattr(given, "attributes", None):
+        changes["attributes"] = translate_attributes(context, attributes)
+    if name := getattr(given, "attribute_name", ""):
+        changes["attribute_value"] = translate_attributes(context, {name: getattr(given, "attribute_value", "")})[name]
+    return msgspec.structs.replace(given, **changes) if changes else given

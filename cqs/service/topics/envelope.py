@@ -1,117 +1,91 @@
 """Builds the two forms in which a published message reaches subscribers: raw, or in SNS's JSON envelope.
 
-Both are encoded and hashed once. Envelopes differ only in their last member, the subscription's UnsubscribeURL.
+Both are encoded and hashed once. Envelopes differ only in the subscription's id, with which their last member ends.
 """
 
 from base64 import b64encode
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field, replace
+from collections.abc import Callable, Mapping, Sequence
 from datetime import UTC, datetime
-from functools import cached_property, lru_cache
-from hashlib import blake2b
 
 import msgspec
+from msgspec.structs import replace
 
 from cqs.model import digests, limits
-from cqs.model.invocation import KEY_BYTES, Invocation
+from cqs.model.invocation import Invocation
 from cqs.model.message import format_sequence
-from cqs.model.topic import Notification, Subscription, Topic
+from cqs.model.topic import Copy, Notification
 from cqs.service.message_rules import MessageInput
 from cqs.service.topics import notification_rules
+from cqs.service.topics.recipient import Recipient
 
 
-@dataclass(eq=False, kw_only=True)
-class Envelope:
-    """Builds each subscriber's copy of one published message. `base_url` is the server's URL."""
+class Envelope(msgspec.Struct, eq=False, kw_only=True):
+    """A published message on its way to its recipients. It builds the copy for each, and collects what became of them.
+    `base_url` is the server's URL, and `producer` chooses the shard in each queue."""
 
-    topic: Topic
     notification: Notification
-    message_id: str
+    recipients: Sequence[Recipient] = ()
+    message_id: str = ""
     sequence: int = 0
-    published_ms: int = 0
     base_url: str = ""
+    producer: str = ""
     invocation: Invocation | None = None
-    signature: Mapping[str, str] = field(default_factory=dict)
-    """The JSON members that hold the signature, which only a standard topic adds. Set them before `build_input`."""
+    copies: list[Copy] = []
+    errors: list[Exception] = []
+    """Why copies could not be stored. The messages of one call share this list, since they fail together."""
+    raw_size: int = 0
+    wrapped_size: int = 0
+    """About how many bytes a copy has in each form."""
+    _raw_md5: bytes = b""
+    _start: tuple[str, Callable[[str], bytes]] | None = None
 
-    def choose_version(self, subscription: Subscription) -> Envelope:
-        """Returns the envelope that has the publisher's text for the subscription's protocol."""
-        return self._versions.get(subscription.protocol, self)
-
-    def build_input(self, subscription: Subscription, dedup_id: str | None) -> MessageInput:
-        """Returns the message for this subscription's queue."""
-        given = self.notification
-        if subscription.is_raw:
-            body, attributes, md5 = given.message, given.attributes, self._raw_md5
-        else:
-            start, hash_with = self._start
-            url = f"{self.base_url}/?Action=Unsubscribe&SubscriptionArn={self.topic.build_arn(subscription)}"
-            rest = f'  "UnsubscribeURL" : {msgspec.json.encode(url).decode()}\n}}'
-            body, attributes, md5 = start + rest, (), hash_with(rest)
-        invocation = identify_copy(self.invocation, subscription) if self.invocation and dedup_id is None else None
-        return MessageInput(body, attributes, None, given.trace_header, given.group, dedup_id, md5, invocation)
-
-    def measure_copy(self, subscription: Subscription) -> int:
-        """Returns about how many bytes `build_input` returns."""
-        return self._raw_size if subscription.is_raw else self._wrapped_size
-
-    @cached_property
-    def _versions(self) -> dict[str, Envelope]:
-        given = self.notification
+    def build_versions(self) -> dict[str, Envelope]:
+        """Returns an envelope for each protocol that has a text of its own. They share `copies` and `errors`."""
+        texts = {name: replace(self.notification, message=text) for name, text in self.notification.texts.items()}
         return {
-            protocol: replace(self, notification=msgspec.structs.replace(given, message=text, texts={}))
-            for protocol, text in given.texts.items()
+            name: replace(self, notification=one, raw_size=notification_rules.measure(one))
+            for name, one in texts.items()
         }
 
-    @cached_property
-    def _raw_size(self) -> int:
-        return notification_rules.measure(self.notification)
-
-    @cached_property
-    def _wrapped_size(self) -> int:
-        return len(self._start[0].encode())
-
-    @cached_property
-    def _raw_md5(self) -> bytes:
-        return digests.raw_of_body(self.notification.message)
-
-    @cached_property
-    def members(self) -> dict[str, str]:
-        """The members of the JSON envelope that come before the signature."""
+    def list_members(self, topic_arn: str, timestamp: str) -> dict[str, str]:
+        """Returns the members of the JSON envelope that come before the signature."""
         members = {
             "Type": "Notification",
             "MessageId": self.message_id,
             "SequenceNumber": format_sequence(self.sequence) or None,
-            "TopicArn": self.topic.arn,
+            "TopicArn": topic_arn,
             "Subject": self.notification.subject,
             "Message": self.notification.message,
-            "Timestamp": format_time(self.published_ms),
+            "Timestamp": timestamp,
         }
         return {name: value for name, value in members.items() if value is not None}
 
-    @cached_property
-    def _start(self) -> tuple[str, Callable[[str], bytes]]:
-        members: dict[str, object] = {**self.members, **self.signature}
+    def wrap(self, members: Mapping[str, object]) -> None:
+        """Encodes the JSON envelope, given those of `list_members` and of the signature, if it has one."""
         if self.notification.attributes:
-            members["MessageAttributes"] = _describe_attributes(self.notification)
-        start = write_members(members)
-        return start, digests.begin(start)
+            members = {**members, "MessageAttributes": _describe_attributes(self.notification)}
+        url = f"{self.base_url}/?Action=Unsubscribe&SubscriptionArn={members['TopicArn']}:"
+        start = f'{write_members(members)}  "UnsubscribeURL" : {msgspec.json.encode(url)[:-1].decode()}'
+        self._start, self.wrapped_size = (start, digests.begin(start)), len(start.encode())
 
-
-def identify_copy(invocation: Invocation, subscription: Subscription) -> Invocation:
-    """Returns the identity of a subscription's copy. Each has its own key, since several may end in one queue."""
-    key = int.from_bytes(invocation.key) ^ _derive_mask(subscription.id)
-    return Invocation(key.to_bytes(KEY_BYTES), invocation.attempt, invocation.origin)
-
-
-@lru_cache(maxsize=10_000)
-def _derive_mask(subscription_id: str) -> int:
-    return int.from_bytes(blake2b(subscription_id.encode(), digest_size=KEY_BYTES).digest())
+    def build_input(self, recipient: Recipient, dedup_id: str | None = None) -> MessageInput:
+        """Returns the message for this recipient's queue. Unless the recipient is raw, call `wrap` first."""
+        given = self.notification
+        if recipient.is_raw:
+            md5 = self._raw_md5 = self._raw_md5 or digests.raw_of_body(given.message)
+            body, attributes = given.message, given.attributes
+        else:
+            assert self._start is not None
+            (start, hash_with), rest = self._start, recipient.subscription.id + '"\n}'
+            body, attributes, md5 = start + rest, (), hash_with(rest)
+        invocation = recipient.identify_copy(self.invocation) if self.invocation and dedup_id is None else None
+        return MessageInput(body, attributes, None, given.trace_header, given.group, dedup_id, md5, invocation)
 
 
 def write_members(members: Mapping[str, object]) -> str:
     """Returns the start of an object, laid out as by SNS. Characters that a queue would refuse are escaped."""
-    start = "{\n" + "".join(f'  "{name}" : {msgspec.json.encode(value).decode()},\n' for name, value in members.items())
+    lines = [f'  "{name}" : {msgspec.json.encode(value).decode()},\n' for name, value in members.items()]
+    start = "{\n" + "".join(lines)
     return start if start.isascii() else limits.BAD_CHARACTER.sub(lambda found: f"\\u{ord(found[0]):04x}", start)
 
 

@@ -1,191 +1,253 @@
-"""Sends published messages to the queues of their matching subscriptions. What one subscription gets of a message is
-called a copy. A copy that no queue accepts is kept in an internal queue, from which it can be sent again.
+"""Sends the messages of a group of publishes to their recipients. What one recipient gets of a message is called a
+copy. A copy that no queue accepts is kept in an internal queue, from which it can be sent again.
 
     queue takes it ──────────────────────────────────────────────► delivered
     queue is gone, or refuses ──► dead-letter queue takes it ────► dead-lettered
                                   there is none, or it refuses ──► kept; if its queue is gone, only within bounds
-    a failure that may pass ─────────────────────────────────────► the publish fails; other queues keep their copies
+    a failure that may pass ─────────────────────────────────────► its call fails; other queues keep their copies
     a webhook ───────────────────────────────────────────────────► queued (`cqs.service.webhooks`)
 
-These are ordinary sends, so a queue may be of any kind. They start together in portions, and so share a commit where
-they can. Copies are far larger than the request that the node has admitted, so it sends few large portions at a time.
+These are ordinary sends, one for each queue, so a queue may be of any kind. They start together in portions, and share
+a commit where they can. Copies are far larger than the requests that the node has admitted, so it sends few large
+portions at a time.
 
 A copy passes its queue's length limit. A refused one would only wait among the kept copies instead, and a failed
 publish would let one full queue stop all other subscribers.
-
-The copies that plain standard queues accept go to `joint_send` where it is available. All others are sent one queue at
-a time, and only that path deals with refusals and retries.
 """
 
 import asyncio
-import math
-from collections.abc import Iterable, Iterator, Sequence
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Sequence
 from contextlib import nullcontext
 from dataclasses import dataclass, field
-from functools import lru_cache, partial
+from functools import partial
 from hashlib import sha256
 
+import msgspec
 import structlog
 from msgspec.structs import replace
 
 from cqs.auth.topics import may_deliver
-from cqs.errors import AccessDenied, OutcomeUnknown, QueueDoesNotExist, ServiceUnavailable, SqsError, StoreBehind
+from cqs.errors import QueueDoesNotExist, ServiceUnavailable, SqsError
 from cqs.model.identity import Mode
-from cqs.model.queue import Queue, name_of_arn
+from cqs.model.queue import Queue, QueueName, Settings, name_of_arn
 from cqs.model.topic import Copy, CopyOutcome, Subscription, Topic
 from cqs.service import send
 from cqs.service.engine import Engine
 from cqs.service.message_rules import MessageInput
-from cqs.service.topics import joint_send, kept
-from cqs.service.topics.envelope import Envelope, identify_copy
+from cqs.service.topics import kept
+from cqs.service.topics.envelope import Envelope, format_time
+from cqs.service.topics.recipient import Recipient
 from cqs.service.topics.registry import CompiledTopic
 from cqs.service.webhooks import backlog
 from cqs.service.webhooks.backlog import Form, Heading
 from cqs.store.group_commit import JOBS_MAX
+from cqs.util.aio import gather_all, run_eagerly
 
 ATTEMPTS_MAX = 10
 """How often a refused message is sent again because its queue has changed meanwhile."""
 PORTION_BYTES_MAX, SMALL_BYTES_MAX = 2 << 20, 64 << 10
-"""The most bytes of copies that are sent together, and the size above which such a portion counts as large."""
-_Part = tuple[Subscription, list[Envelope]]
-_Joint = tuple[_Part, joint_send.Part]
-_Copies = dict[str, list[Copy]]
-"""Copies by the id of their subscription."""
-_name_of_endpoint = lru_cache(maxsize=10_000)(name_of_arn)
+"""The most bytes of copies that are sent together, and the bytes for each call above which they count as large."""
+_DENIED = "The queue does not allow this topic to send to it."
+_Part = tuple[Recipient, list[Envelope]]
+_Reasons = dict[Envelope, str]
+_Work = Coroutine[object, None, None]
 _log = structlog.get_logger("cqs.topics")
 
 
-@dataclass(eq=False, kw_only=True)
+class _Offer(msgspec.Struct):
+    """Holds a recipient's copies for the queue of one name, and why that has refused some. If it is the dead-letter
+    queue, `reasons` says why the subscriber refused them."""
+
+    recipient: Recipient
+    name: QueueName | None
+    envelopes: list[Envelope]
+    reasons: _Reasons = {}
+    queue: Queue | None = None
+    refused: _Reasons = {}
+
+
+_Batch = tuple[_Offer, Queue, dict[Envelope, MessageInput]]
+"""Checked copies of an offer, which are stored together."""
+
+
+@dataclass(eq=False, kw_only=True, slots=True)
 class FanOut:
-    """Delivers the messages of one publish call to their subscribers. `producer` chooses the shard in each queue. A
-    copy whose queue is behind is sent again until `repeats_until_s`, by the monotonic clock (see `admission`)."""
+    """Delivers published messages, and adds each outcome to the `copies` or the `errors` of its envelope. The errors
+    are ServiceUnavailable, StoreUnavailable and OutcomeUnknown. With `repeats_until_s`, a copy whose queue is behind is
+    sent again until that time of the monotonic clock (see `admission`)."""
 
     engine: Engine
     compiled: CompiledTopic
     mode: Mode
-    producer: str
     is_retry: bool = False
     is_encrypted: bool = False
     """Whether the messages come from a queue in which they were encrypted."""
-    repeats_until_s: float = -math.inf
-    _raw_inputs: dict[tuple[object, ...], list[MessageInput]] = field(default_factory=dict, init=False)
-    """The checked raw copies. They differ only in their invocations, so they are built and checked once for all
-    queues with the same settings."""
-    _may_have_stored: bool = field(default=False, init=False)
+    repeats_until_s: float | None = None
+    _accepted: dict[tuple[Settings, bool], set[Envelope]] = field(default_factory=dict, init=False)
+    """The messages that plain queues with certain settings take, raw or not, so that each is checked once."""
 
-    async def run(self, envelopes: Sequence[Envelope], matches: Sequence[Sequence[Subscription]]) -> list[list[Copy]]:
-        """Sends each message to its matching subscriptions, and returns its copies. Raises ServiceUnavailable,
-        StoreUnavailable or OutcomeUnknown, after all sends that were begun have ended; StoreBehind only if no copy was
-        stored."""
-        by_subscription: dict[str, _Part] = {}
-        for envelope, subscriptions in zip(envelopes, matches, strict=True):
-            for subscription in subscriptions:
-                by_subscription.setdefault(subscription.id, (subscription, []))[1].append(envelope)
-        copies: dict[Envelope, list[Copy]] = {envelope: [] for envelope in envelopes}
-        for portion, size in _split(by_subscription.values()):
-            async with self.engine.topics.large_portions if size > SMALL_BYTES_MAX else nullcontext():
-                answers = await self._deliver_portion(portion, size)
-            self._may_have_stored = True
-            for subscription, own in portion:
-                for envelope, copy in zip(own, answers[subscription.id], strict=True):
-                    copies[envelope].append(copy)
-        return list(copies.values())
+    async def run(self, envelopes: Sequence[Envelope], call_count: int) -> None:
+        """Sends the messages of that many calls. A call that has failed takes no part in later portions."""
+        parts: dict[Recipient, list[Envelope]] = defaultdict(list)
+        for envelope in envelopes:
+            versions = envelope.build_versions() if envelope.notification.texts else {}
+            for recipient in envelope.recipients:
+                parts[recipient].append(versions.get(recipient.subscription.protocol, envelope))
+        if wrapped := {one: None for recipient, own in parts.items() if not recipient.is_raw for one in own}:
+            await self._wrap(wrapped)
+        for portion, size in _split(parts.items()):
+            async with self.engine.topics.large_portions if size > SMALL_BYTES_MAX * call_count else nullcontext():
+                offers, writes = [], []
+                for recipient, own in portion:
+                    own = [one for one in own if not one.errors]
+                    if own and recipient.is_webhook:
+                        writes.append(self._enqueue(recipient, own))
+                    elif own:
+                        offers.append(_Offer(recipient, recipient.queue_name, own))
+                await _run_together([*self._plan_writes(offers), *writes])
+                if refusing := [self._divert(offer) for offer in offers if offer.refused]:
+                    await _run_together(refusing)
 
-    async def _deliver_portion(self, portion: Sequence[_Part], size: int) -> _Copies:
-        """Sends the copies of one portion concurrently."""
-        joint, apart = self._separate(portion)
-        if not apart:
-            return await self._deliver_jointly(joint, size)
-        sends = [self._deliver_apart(*part) for part in apart]
-        if joint:
-            sends.append(self._deliver_jointly(joint, size))
-        return self._merge(await asyncio.gather(*sends, return_exceptions=True))
+    async def dead_letter(self, recipient: Recipient, reasons: _Reasons) -> _Reasons:
+        """Sends refused copies to the recipient's dead-letter queue, and returns those that it refuses too. Raises
+        ServiceUnavailable, StoreUnavailable."""
+        subscription, logged = recipient.subscription, self.compiled.logged
+        if subscription.id not in logged:
+            logged.add(subscription.id)
+            facts = {"queue": subscription.label, "reason": next(iter(reasons.values()))}
+            _log.warning("notification_refused", topic=self.compiled.topic.name, **facts)
+        offer = _Offer(recipient, name_of_arn(subscription.dead_letter_arn), list(reasons), reasons)
+        await _run_together(self._plan_writes([offer]))
+        return {one: reasons[one] for one in await self._confirm_refusals(offer)}
 
-    def _merge(self, answers: Sequence[_Copies | BaseException]) -> _Copies:
-        """Returns the copies of concurrent sends, or raises the first error as `run` does."""
-        copies: _Copies = {}
-        for answer in answers:
-            if isinstance(answer, StoreBehind) and (self._may_have_stored or len(set(map(type, answers))) > 1):
-                raise OutcomeUnknown("Some of the queues are behind, so only the others have got a copy.") from answer
-            if isinstance(answer, BaseException):
-                raise answer
-            copies |= answer
-        return copies
+    async def _wrap(self, envelopes: Iterable[Envelope]) -> None:
+        """Encodes the JSON envelopes, which a standard topic signs."""
+        engine, topic = self.engine, self.compiled.topic
+        arn, timestamp = topic.arn, format_time(engine.clock.now_ms())
+        for base_url, own in _group_by(envelopes, "base_url").items():
+            members = [one.list_members(arn, timestamp) for one in own]
+            if not self.compiled.is_fifo:
+                try:
+                    signed = await engine.signing_keys.sign(
+                        topic, members, base_url, engine.tuning.certificate_base_url
+                    )
+                except Exception as error:
+                    _fail(own, error)
+                    continue
+                members = [each | signature for each, signature in zip(members, signed, strict=True)]
+            for envelope, each in zip(own, members, strict=True):
+                envelope.wrap(each)
 
-    def _separate(self, portion: Sequence[_Part]) -> tuple[list[_Joint], Sequence[_Part]]:
-        """Returns the parts that `joint_send` can take, and the others."""
+    def _plan_writes(self, offers: Iterable[_Offer]) -> list[_Work]:
+        """Notes the refusals that this node can tell, and returns the writes of the other copies."""
         engine, topic, now_ms = self.engine, self.compiled.topic, self.engine.clock.now_ms()
-        if self.is_retry or not joint_send.is_available(engine, topic):
-            return [], portion
-        joint: list[_Joint] = []
-        apart: list[_Part] = []
-        for subscription, envelopes in portion:
-            key = None if subscription.is_webhook else _name_of_endpoint(subscription.endpoint)
-            queue = None if key is None else engine.registry.get(key)
-            if (
-                queue is not None
-                and queue.is_plain
-                and may_deliver(self.mode, topic, queue, now_ms)
-                and (inputs := self._build_checked(queue, subscription, envelopes))
-            ):
-                joint.append(((subscription, envelopes), (queue, inputs)))
-            else:
-                apart.append((subscription, envelopes))
-        return joint, apart
+        shared: list[_Batch] = []
+        commits = [shared]
+        for offer in offers:
+            queue = offer.queue = engine.registry.get(offer.name) if offer.name else None
+            if queue is None or not may_deliver(self.mode, topic, queue, now_ms):
+                offer.refused = dict.fromkeys(offer.envelopes, _DENIED if queue else str(QueueDoesNotExist()))
+                continue
+            for own in _group_by(offer.envelopes, "producer").values() if queue.layout else [offer.envelopes]:
+                if not (inputs := self._build_checked(offer, queue, own)):
+                    continue
+                if send.is_joinable(engine, queue) and not self.is_retry:
+                    shared.append((offer, queue, inputs))
+                else:
+                    commits.append([(offer, queue, inputs)])
+        return [self._write(batches) for batches in commits if batches]
 
-    def _build_checked(self, queue: Queue, subscription: Subscription, envelopes: list[Envelope]) -> list[MessageInput]:
-        """Returns the messages for a plain standard queue; none if it refuses one."""
-        key = (queue.settings, *envelopes) if subscription.is_raw else None
-        if key and (inputs := self._raw_inputs.get(key)):
-            inputs = inputs.copy()
-            for number, one in enumerate(envelopes):
-                if one.invocation:
-                    inputs[number] = replace(inputs[number], invocation=identify_copy(one.invocation, subscription))
-            return inputs
-        inputs = fit_groups(self.compiled.topic, queue, [one.build_input(subscription, None) for one in envelopes])
-        try:
-            inputs = [send.check(self.engine, queue, given) for given in inputs]
-        except SqsError:
-            return []
-        if key:
-            self._raw_inputs[key] = inputs
+    def _build_checked(self, offer: _Offer, queue: Queue, envelopes: list[Envelope]) -> dict[Envelope, MessageInput]:
+        """Returns the copies that follow the queue's rules, and notes the others as refused."""
+        recipient, settings = offer.recipient, queue.settings
+        built = [one.build_input(recipient, _choose_id(offer, one) if settings.is_fifo else None) for one in envelopes]
+        if self.compiled.is_fifo:
+            built = fit_groups(self.compiled.topic, queue, built)
+        if offer.reasons:
+            built = self._keep_encryption(recipient.subscription, built)
+        inputs = dict(zip(envelopes, built, strict=True))
+        accepted = self._accepted.setdefault((settings, recipient.is_raw), set()) if queue.is_plain else set()
+        for envelope in envelopes:
+            if envelope not in accepted:
+                try:
+                    inputs[envelope] = send.check(self.engine, queue, inputs[envelope])
+                    accepted.add(envelope)
+                except SqsError as error:
+                    offer.refused[envelope] = str(error)
+                    del inputs[envelope]
         return inputs
 
-    async def _deliver_jointly(self, joint: Sequence[_Joint], size: int) -> _Copies:
-        outcomes = await joint_send.send_jointly(self.engine, self.compiled.topic, [part for _, part in joint], size)
-        copies: _Copies = {}
-        gone: list[_Part] = []
-        errors: list[BaseException] = []
-        for ((subscription, envelopes), (queue, _)), outcome in zip(joint, outcomes, strict=True):
-            if isinstance(outcome, list):
-                own = copies[subscription.id] = []
-                for message_id in outcome:
-                    own.append(Copy(subscription, CopyOutcome.DELIVERED, queue, message_id))
-            elif isinstance(outcome, QueueDoesNotExist):
-                gone.append((subscription, envelopes))
-            else:
-                errors.append(outcome)
-        if not (gone or errors):
-            return copies
-        answers = await asyncio.gather(*[self._deliver_apart(*part) for part in gone], return_exceptions=True)
-        return self._merge([*errors, *answers, *([copies] if copies else [])])
+    async def _write(self, batches: Sequence[_Batch]) -> None:
+        """Stores one batch, or several whose queues are joinable, and notes what became of each copy."""
+        engine, sender_id, (offer, queue, inputs) = self.engine, self.compiled.topic.account, batches[0]
+        attempt: Callable[[], Awaitable[Sequence[send.Sent | Exception]]]
+        if queue.is_plain and not self.is_retry:
+            parts = [(queue, sender_id, list(inputs.values())) for _, queue, inputs in batches]
+            attempt = partial(send.send_all, engine, parts, needs_digests=False)
+        else:
+            given, producer = list(inputs.values()), next(iter(inputs)).producer
+            attempt = partial(
+                send.send_batch, engine, queue, given, sender_id, producer, needs_check=False, may_overfill=True
+            )
+        try:
+            until_s = self.repeats_until_s
+            sending = attempt() if until_s is None else self.compiled.admission.send(attempt, engine.clock, until_s)
+            results = iter(await sending)
+        except Exception as error:
+            for offer, queue, inputs in batches:
+                if isinstance(error, QueueDoesNotExist) and engine.registry.get(queue.key) != queue:
+                    offer.refused |= dict.fromkeys(inputs, str(error))
+                else:
+                    _fail(inputs, ServiceUnavailable() if isinstance(error, QueueDoesNotExist) else error)
+            return
+        for offer, queue, inputs in batches:
+            subscription, reasons = offer.recipient.subscription, offer.reasons
+            outcome = CopyOutcome.DEAD_LETTERED if reasons else CopyOutcome.DELIVERED
+            for one, result in zip(inputs, results, strict=False):
+                if isinstance(result, send.Sent):
+                    reason = reasons[one] if reasons else ""
+                    one.copies.append(Copy(subscription, outcome, queue, result.message_id, reason, result.origin))
+                elif isinstance(result, SqsError) and not isinstance(result, ServiceUnavailable):
+                    offer.refused[one] = str(result)
+                else:
+                    one.errors.append(result)
 
-    async def _deliver_apart(self, subscription: Subscription, envelopes: Sequence[Envelope]) -> _Copies:
-        if subscription.is_webhook:
-            return {subscription.id: await self._enqueue(subscription, envelopes)}
-        results = await self._send(subscription.endpoint, subscription, envelopes)
-        copies = [
-            await self.dead_letter(subscription, envelope, str(result)) if isinstance(result, SqsError) else result
-            for envelope, result in zip(envelopes, results, strict=True)
-        ]
-        left = [number for number, copy in enumerate(copies) if copy.queue is None]
-        if left:
-            inputs = self._keep_encryption(subscription, [envelopes[at].build_input(subscription, None) for at in left])
-            refused = [(given, copies[number].reason) for given, number in zip(inputs, left, strict=True)]
-            stored = await kept.keep(self.engine, self.compiled.topic, subscription, refused)
-            for number, copy in zip(left, stored, strict=True):
-                copies[number] = copy
-        return {subscription.id: copies}
+    async def _enqueue(self, recipient: Recipient, envelopes: Sequence[Envelope]) -> None:
+        webhook, form = recipient.subscription, Form.RAW if recipient.is_raw else Form.ENVELOPE
+        inputs = [Heading(form, one.message_id).attach(one.build_input(recipient)) for one in envelopes]
+        try:
+            queue, results = await backlog.add(self.engine, self.compiled.topic, webhook, inputs)
+            for one, sent in zip(envelopes, results, strict=True):
+                one.copies.append(Copy(webhook, CopyOutcome.QUEUED, queue, sent.message_id, origin=sent.origin))
+        except Exception as error:
+            _fail(envelopes, error)
+
+    async def _divert(self, offer: _Offer) -> None:
+        """Sends the copies that a subscriber refuses to its dead-letter queue, or else keeps them."""
+        recipient, subscription, left = offer.recipient, offer.recipient.subscription, offer.refused
+        try:
+            if (left := await self._confirm_refusals(offer)) and (left := await self.dead_letter(recipient, left)):
+                inputs = self._keep_encryption(subscription, [one.build_input(recipient) for one in left])
+                refused = list(zip(inputs, left.values(), strict=True))
+                copies = await kept.keep(self.engine, self.compiled.topic, subscription, refused)
+                for one, copy in zip(left, copies, strict=True):
+                    one.copies.append(copy)
+        except Exception as error:
+            _fail(left, error)
+
+    async def _confirm_refusals(self, offer: _Offer) -> _Reasons:
+        """Returns, in order, the copies that the queue refuses as it is now, and sends it the others. Only the store
+        can tell that a queue is gone, or refuses: another node may have created or changed it a moment ago."""
+        for _ in range(ATTEMPTS_MAX):
+            refused = {one: offer.refused[one] for one in offer.envelopes if one in offer.refused}
+            if not (refused and offer.name):
+                return refused
+            if await self.engine.coherence.registry_sync.read_current(offer.name) == offer.queue:
+                return refused
+            offer = _Offer(offer.recipient, offer.name, list(refused), offer.reasons)
+            await _run_together(self._plan_writes([offer]))
+        raise ServiceUnavailable
 
     def _keep_encryption(self, subscription: Subscription, refused: list[MessageInput]) -> list[MessageInput]:
         """Marks refused copies as encrypted if their topic or the subscribed queue asks for that."""
@@ -193,75 +255,6 @@ class FanOut:
         if self.is_encrypted or self.compiled.topic.kms_key_id or (queue and queue.settings.asks_for_encryption):
             return [replace(one, is_encrypted=True) for one in refused]
         return refused
-
-    async def _enqueue(self, webhook: Subscription, envelopes: Sequence[Envelope]) -> list[Copy]:
-        form = Form.RAW if webhook.is_raw else Form.ENVELOPE
-        inputs = [
-            Heading(form, one.message_id).attach(one.choose_version(webhook).build_input(webhook, None))
-            for one in envelopes
-        ]
-        queue, sent = await backlog.add(self.engine, self.compiled.topic, webhook, inputs)
-        return [Copy(webhook, CopyOutcome.QUEUED, queue, one.message_id, origin=one.origin) for one in sent]
-
-    async def dead_letter(self, subscription: Subscription, envelope: Envelope, reason: str) -> Copy:
-        """Sends a refused copy to the subscription's dead-letter queue. The copy is DROPPED if no dead-letter queue
-        takes it. Raises as `run`."""
-        if subscription.id not in self.compiled.logged:
-            self.compiled.logged.add(subscription.id)
-            _log.warning("notification_refused", topic=envelope.topic.name, queue=subscription.label, reason=reason)
-        (result,) = await self._send(subscription.dead_letter_arn, subscription, [envelope])
-        if isinstance(result, SqsError):
-            return Copy(subscription, CopyOutcome.DROPPED, reason=reason)
-        return replace(result, outcome=CopyOutcome.DEAD_LETTERED, reason=reason)
-
-    async def _send(self, arn: str, subscription: Subscription, envelopes: Sequence[Envelope]) -> list[Copy | SqsError]:
-        """Sends copies to the queue with this ARN, and returns where each message is, or why it was refused. Only the
-        store can tell that a queue is gone, or refuses: it may have been created or changed through another node a
-        moment ago."""
-        key, engine = name_of_arn(arn), self.engine
-        queue = None if key is None else engine.registry.get(key)
-        results = await self._send_to(queue, arn, subscription, envelopes)
-        for _ in range(ATTEMPTS_MAX):
-            refused = [number for number, result in enumerate(results) if isinstance(result, SqsError)]
-            if key is None or not refused:
-                return results
-            known, queue = queue, await engine.coherence.registry_sync.read_current(key)
-            if queue == known:
-                return results
-            repeated = await self._send_to(queue, arn, subscription, [envelopes[number] for number in refused])
-            for number, result in zip(refused, repeated, strict=True):
-                results[number] = result
-        raise ServiceUnavailable
-
-    async def _send_to(
-        self, queue: Queue | None, arn: str, subscription: Subscription, envelopes: Sequence[Envelope]
-    ) -> list[Copy | SqsError]:
-        engine, topic = self.engine, self.compiled.topic
-        if queue is None:
-            return [QueueDoesNotExist()] * len(envelopes)
-        if not may_deliver(self.mode, topic, queue, engine.clock.now_ms()):
-            return [AccessDenied("The queue does not allow this topic to send to it.")] * len(envelopes)
-        inputs = [one.build_input(subscription, _choose_dedup_id(queue, arn, subscription, one)) for one in envelopes]
-        inputs = fit_groups(topic, queue, inputs)
-        if arn != subscription.endpoint:
-            inputs = self._keep_encryption(subscription, inputs)
-        attempt = partial(send.send_batch, engine, queue, inputs, topic.account, self.producer, may_overfill=True)
-        try:
-            results = await self.compiled.admission.send(attempt, engine.clock, self.repeats_until_s)
-        except QueueDoesNotExist as error:
-            if engine.registry.get(queue.key) == queue:
-                raise ServiceUnavailable from error
-            return [error] * len(envelopes)
-        self._may_have_stored = True
-        for result in results:
-            if isinstance(result, ServiceUnavailable):
-                raise result
-        return [
-            one
-            if isinstance(one, SqsError)
-            else Copy(subscription, CopyOutcome.DELIVERED, queue, one.message_id, origin=one.origin)
-            for one in results
-        ]
 
 
 def fit_groups(topic: Topic, queue: Queue, inputs: list[MessageInput]) -> list[MessageInput]:
@@ -273,28 +266,41 @@ def fit_groups(topic: Topic, queue: Queue, inputs: list[MessageInput]) -> list[M
 
 
 def _split(parts: Iterable[_Part]) -> Iterator[tuple[list[_Part], int]]:
-    """Yields portions with their bytes. Only that of a single subscription may exceed PORTION_BYTES_MAX."""
+    """Yields portions with their bytes. Only that of a single recipient may exceed PORTION_BYTES_MAX."""
     portion: list[_Part] = []
-    sizes: dict[tuple[object, ...], int] = {}
     total = 0
-    for subscription, envelopes in parts:
-        form = subscription.protocol, subscription.is_raw, *envelopes
-        size = sizes.get(form)
-        if size is None:
-            size = sizes[form] = sum(one.choose_version(subscription).measure_copy(subscription) for one in envelopes)
+    for recipient, envelopes in parts:
+        size = sum([one.raw_size if recipient.is_raw else one.wrapped_size for one in envelopes])
         if portion and (len(portion) == JOBS_MAX or total + size > PORTION_BYTES_MAX):
             yield portion, total
             portion, total = [], 0
-        portion.append((subscription, envelopes))
+        portion.append((recipient, envelopes))
         total += size
     if portion:
         yield portion, total
 
 
-def _choose_dedup_id(queue: Queue, arn: str, subscription: Subscription, envelope: Envelope) -> str | None:
+def _choose_id(offer: _Offer, envelope: Envelope) -> str | None:
     """Returns the deduplication id of a copy. It is the publish's, so that a FIFO queue ignores a repeated publish. For
     a dead-letter queue it also depends on the subscription, since several may send it the same message."""
     dedup_id = envelope.notification.dedup_id
-    if not queue.settings.is_fifo:
-        return None
-    return dedup_id if arn == subscription.endpoint else sha256(f"{subscription.id} {dedup_id}".encode()).hexdigest()
+    return sha256(f"{offer.recipient.subscription.id} {dedup_id}".encode()).hexdigest() if offer.reasons else dedup_id
+
+
+def _group_by(envelopes: Iterable[Envelope], name: str) -> dict[str, list[Envelope]]:
+    """Returns the envelopes by the value of their field of this name."""
+    groups = defaultdict(list)
+    for one in envelopes:
+        groups[getattr(one, name)].append(one)
+    return groups
+
+
+def _fail(envelopes: Iterable[Envelope], error: Exception) -> None:
+    for one in envelopes:
+        one.errors.append(error)
+
+
+def _run_together(works: Sequence[_Work]) -> Awaitable[None]:
+    """Starts the works in this step, while the queues that they hold are current."""
+    loop = asyncio.get_running_loop()
+    return works[0] if len(works) == 1 else gather_all(*[run_eagerly(work, loop) for work in works])

@@ -2,17 +2,20 @@
 `cqs.util.steps`)."""
 
 from collections.abc import Sequence
+from functools import cached_property
 from typing import NamedTuple
 
 from cqs.model.filters import documents, parser
 from cqs.model.filters.index import TRY_COST, PatternIndex
 from cqs.model.topic import Notification, Subscription
+from cqs.service.topics.recipient import Recipient
 from cqs.util.steps import Steps
 
 
 class _Filters(NamedTuple):
-    """Groups the positions of a topic's subscriptions by what their filters look at."""
+    """Holds a topic's recipients, and their positions by what their filters look at."""
 
+    recipients: list[Recipient]
     unfiltered: list[int]
     by_attributes: PatternIndex
     by_body: PatternIndex
@@ -25,13 +28,20 @@ class Matcher:
         self._subscriptions = subscriptions
         self._filters: _Filters | None = None
 
-    def match(self, notifications: Sequence[Notification]) -> Steps[list[list[Subscription]]]:
-        """Returns the subscriptions that get each checked message, in their order."""
+    @cached_property
+    def everyone(self) -> list[Recipient] | None:
+        """The recipients of every message, or None if a subscription has a filter."""
+        if any(one.filter_policy for one in self._subscriptions):
+            return None
+        return [Recipient(one) for one in self._subscriptions if not one.is_pending]
+
+    def match(self, notifications: Sequence[Notification]) -> Steps[list[list[Recipient]]]:
+        """Returns the recipients of each checked message, in the order of their subscriptions."""
         if self._filters is None:
             yield sum(len(one.filter_policy) for one in self._subscriptions)
         if self._filters is None:  # Another call may have compiled them while this one waited for its turn.
             self._filters = yield from self._compile()
-        (unfiltered, by_attributes, by_body), matches = self._filters, []
+        (recipients, unfiltered, by_attributes, by_body), matches = self._filters, []
         for one in notifications:
             numbers = unfiltered.copy()
             if by_attributes:
@@ -42,15 +52,14 @@ class Matcher:
                 yield len(one.message)
                 width = 1 + (one.message.count(",") if "[" in one.message else 0)
                 numbers += yield from by_body.find(documents.read_body(one.message), width)
-            matches.append([self._subscriptions[number] for number in sorted(numbers)])
+            matches.append([recipients[number] for number in sorted(numbers)])
         return matches
 
     def _compile(self) -> Steps[_Filters]:
-        unfiltered, on_attributes, on_body = [], {}, {}
-        for number, one in enumerate(self._subscriptions):
-            if one.is_pending:
-                continue
+        recipients, unfiltered, on_attributes, on_body = [], [], {}, {}
+        for number, one in enumerate(one for one in self._subscriptions if not one.is_pending):
             yield 0  # The caller has announced the cost of all.
+            recipients.append(Recipient(one))
             pattern = parser.parse(one.filter_policy, one.is_body_filtered) if one.filter_policy else None
             if pattern is None:
                 unfiltered.append(number)
@@ -58,4 +67,4 @@ class Matcher:
                 on_body[number] = pattern
             else:
                 on_attributes[number] = pattern
-        return _Filters(unfiltered, PatternIndex(on_attributes), PatternIndex(on_body))
+        return _Filters(recipients, unfiltered, PatternIndex(on_attributes), PatternIndex(on_body))

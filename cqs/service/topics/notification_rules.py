@@ -31,6 +31,8 @@ def check_all(topic: Topic, notifications: Sequence[Notification]) -> list[Notif
 
 def measure(notification: Notification) -> int:
     """Returns the bytes that count towards a topic's limit."""
+    if notification.message.isascii() and not notification.attributes:
+        return len(notification.message)
     return message_rules.size_of(message_rules.MessageInput(notification.message, notification.attributes))
 
 

@@ -19,11 +19,12 @@ from cachetools import LRUCache
 from msgspec.structs import replace
 
 from cqs.errors import StoreUnavailable
-from cqs.model.topic import Notification, Subscription, Topic, TopicName
+from cqs.model.topic import Notification, Topic, TopicName
 from cqs.service.descriptions import describe_topic
 from cqs.service.topics.admission import Admission
 from cqs.service.topics.dead_letter_index import DeadLetterIndex
 from cqs.service.topics.matching import Matcher
+from cqs.service.topics.recipient import Recipient
 from cqs.store.interface import TopicCatalog
 from cqs.telemetry.changes.notes import note_write
 from cqs.util.coalescer import SerialCoalescer
@@ -39,7 +40,9 @@ class CompiledTopic:
     """Holds one version of a topic, with what its publishes share."""
 
     def __init__(self, topic: Topic) -> None:
-        self.topic = topic
+        self.topic, self.is_fifo = topic, topic.is_fifo
+        self.copy_bytes_max = 7 * topic.message_size_max * len(topic.subscriptions)
+        """More than the copies of any call have: in an envelope, each byte of a message may take six."""
         self.logged: set[str] = set()
         """The subscriptions whose queue was logged as not taking a message."""
         self.admission = Admission()
@@ -91,8 +94,8 @@ class TopicRegistry:
         async with self.locks[key]:
             return await self._load(key)
 
-    async def match(self, compiled: CompiledTopic, notifications: Sequence[Notification]) -> list[list[Subscription]]:
-        """Returns the subscriptions that get each checked message. A topic's costly messages are matched one call at a
+    async def match(self, compiled: CompiledTopic, notifications: Sequence[Notification]) -> list[list[Recipient]]:
+        """Returns the recipients of each checked message. A topic's costly messages are matched one call at a
         time, and hold up nothing else. Raises Overloaded if too many are waiting."""
         return await self._matching.run(compiled.topic.key, compiled.matcher.match(notifications))
 

@@ -10,7 +10,8 @@ The id is not derived from the invocation, since a program may send one invocati
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
+from typing import Self
 
 from cqs.model.invocation import Invocation
 from cqs.model.queue import Queue, name_of_arn
@@ -18,34 +19,40 @@ from cqs.model.topic import Subscription, Topic
 from cqs.service import send
 from cqs.service.engine import Engine
 from cqs.service.topics import kept
-from cqs.service.topics.envelope import identify_copy
+from cqs.service.topics.recipient import Recipient
 from cqs.service.webhooks import backlog
 
 ASKED_MAX = 16
 """How many of a message's subscriptions are asked. The first ones get their copies first."""
 
 
-async def run_in_turn[T](engine: Engine, invocation: Invocation, attempt: Callable[[], Awaitable[T]]) -> T:
-    """Runs an attempt at a publish. A retry waits for the attempt before it on this node. It could otherwise reach a
-    queue ahead of the first attempt, which always stores its copy."""
-    ends, key = engine.topics.attempt_ends, invocation.key
-    earlier = ends.get(key)
-    ended = ends[key] = asyncio.Event()
-    try:
-        if earlier and invocation.is_repeat:
-            await earlier.wait()
-        return await attempt()
-    finally:
-        ended.set()
-        if ends.get(key) is ended:
-            del ends[key]
+class Attempts:
+    """Marks the calls of a group as under way on this node, during a `with` block. A retry must wait for `earlier`, the
+    end of the attempt before it. It could otherwise reach a queue ahead of the first attempt, which always stores its
+    copy."""
+
+    def __init__(self, engine: Engine, invocations: Sequence[Invocation]) -> None:
+        self._ends, self._ended = engine.topics.attempt_ends, asyncio.Event()
+        self._keys = [one.key for one in invocations]
+        self.is_retry = any([one.attempt > 1 for one in invocations])
+        self.earlier = self._ends.get(self._keys[0]) if self.is_retry else None
+
+    def __enter__(self) -> Self:
+        self._ends.update(dict.fromkeys(self._keys, self._ended))
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._ended.set()
+        for key in self._keys:
+            if self._ends.get(key) is self._ended:
+                del self._ends[key]
 
 
-async def find_address(engine: Engine, topic: Topic, invocation: Invocation, matches: Sequence[Subscription]) -> int:
+async def find_address(engine: Engine, topic: Topic, invocation: Invocation, matches: Sequence[Recipient]) -> int:
     """Returns the address under which another attempt has published this message, or 0."""
-    for subscription in matches[:ASKED_MAX]:
-        for queue in _list_queues(engine, topic, subscription):
-            if address := await send.find_origin(engine, queue, identify_copy(invocation, subscription)):
+    for recipient in matches[:ASKED_MAX]:
+        for queue in _list_queues(engine, topic, recipient.subscription):
+            if address := await send.find_origin(engine, queue, recipient.identify_copy(invocation)):
                 return address
     return 0
 

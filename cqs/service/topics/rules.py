@@ -4,6 +4,7 @@ raise InvalidParameter unless stated otherwise."""
 import re
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
+from functools import lru_cache
 
 from msgspec.structs import replace
 
@@ -27,6 +28,7 @@ _SNS_ARN = re.compile(r"arn:[a-z-]{1,20}:sns:[A-Za-z0-9_-]{1,64}:([0-9]{12}):(.*
 _UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 
+@lru_cache(maxsize=10_000)
 def parse_arn(arn: str, parameter: str = "TopicArn") -> TopicName:
     """Returns the account and name in a topic's ARN. The region is ignored: a server has one topic of a name in each
     account."""

@@ -20,6 +20,7 @@ from base64 import b64decode, b64encode
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from hashlib import sha256
+from itertools import batched
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
@@ -43,6 +44,8 @@ _CERTIFICATE = "-----BEGIN CERTIFICATE-----"
 _ENTRY = re.compile(rf"(?P<private>.+?)(?P<certificate>{_CERTIFICATE}.+?-----END CERTIFICATE-----\n)", re.DOTALL)
 _SEALED, _OWNER = "sealed ", "signing key"
 TRIES_MAX = 10
+SHARE_MAX = 5
+"""The most texts that one thread signs, so that a group of publishes uses several cores."""
 _log = structlog.get_logger("cqs.topics")
 
 
@@ -80,11 +83,13 @@ class SigningKey:
         """Returns the texts' signatures in base64, computed off the event loop. `version` is a topic's
         SignatureVersion."""
 
-        def sign_all() -> list[str]:
-            signatures = (self._key.sign(text.encode(), self._padding, self._hashes[version]) for text in texts)
+        def sign_all(share: Sequence[str]) -> list[str]:
+            signatures = [self._key.sign(text.encode(), self._padding, self._hashes[version]) for text in share]
             return [b64encode(signature).decode() for signature in signatures]
 
-        return await asyncio.to_thread(sign_all)
+        loop = asyncio.get_running_loop()
+        jobs = [loop.run_in_executor(None, sign_all, share) for share in batched(texts, SHARE_MAX, strict=False)]
+        return [signature for job in jobs for signature in await job]
 
 
 class SigningKeys:
@@ -107,8 +112,8 @@ class SigningKeys:
     ) -> list[dict[str, str]]:
         """Signs each message, and returns the members that its envelope gains. The certificate is at the root of
         `stand_in_url`, or without one below the server's `base_url`."""
-        key, version = await self.find_or_create(), topic.attributes.get("SignatureVersion", "1")
-        texts = ["".join(f"{name}\n{one[name]}\n" for name in _SIGNED if name in one) for one in messages]
+        key, version = self._key or await self.find_or_create(), topic.attributes.get("SignatureVersion", "1")
+        texts = ["".join([f"{name}\n{one[name]}\n" for name in _SIGNED if name in one]) for one in messages]
         url = f"{stand_in_url or base_url + PATH}/{key.file_name}"
         return [
             {"SignatureVersion": version, "Signature": signature, "SigningCertURL": url}

@@ -38,6 +38,7 @@ from cqs.service.receive import Delivery, ReceiveRequest
 from cqs.service.topics import copy_queues, kept
 from cqs.service.topics.envelope import Envelope
 from cqs.service.topics.fan_out import FanOut
+from cqs.service.topics.recipient import Recipient
 from cqs.service.topics.registry import CompiledTopic
 from cqs.service.webhooks import backlog, confirmation, passwords, policy, urls
 from cqs.service.webhooks.backlog import FAILURE_TAG, Form, Heading
@@ -380,18 +381,13 @@ class Sender:
         engine, topic, subscription = self._engine, target.compiled.topic, target.subscription
         message, heading = replace(outgoing.message, body=outgoing.body.decode()), outgoing.heading
         content = Notification(message=message.body, attributes=message.attributes, trace_header=message.trace_header)
-        envelope = Envelope(topic=topic, notification=content, message_id=heading.message_id)
-        raw = replace(subscription, attributes=subscription.attributes | {"RawMessageDelivery": "true"})
-        fan_out = FanOut(
-            engine=engine,
-            compiled=target.compiled,
-            mode=self._context.mode,
-            producer="",
-            is_encrypted=message.is_encrypted,
-        )
-        copy = await fan_out.dead_letter(raw, envelope, reason)
-        if copy.queue is None:
+        envelope, mode = Envelope(notification=content), self._context.mode
+        raw = Recipient(replace(subscription, attributes=subscription.attributes | {"RawMessageDelivery": "true"}))
+        fan_out = FanOut(engine=engine, compiled=target.compiled, mode=mode, is_encrypted=message.is_encrypted)
+        if await fan_out.dead_letter(raw, {envelope: reason}):
             given = MessageInput(message.body, message.attributes, trace_header=message.trace_header)
             given = heading.attach(replace(given, is_encrypted=message.is_encrypted))
-            (copy,) = await kept.keep(engine, topic, subscription, [(given, reason)])
-        return copy
+            return (await kept.keep(engine, topic, subscription, [(given, reason)]))[0]
+        if envelope.errors:
+            raise envelope.errors[0]
+        return envelope.copies[0]

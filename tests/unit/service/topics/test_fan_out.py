@@ -34,10 +34,9 @@ KINDS = {
 }
 
 
-@pytest.fixture(params=["apart", "a write for each queue", "one commit"])
+@pytest.fixture(params=["a write for each queue", "one commit"])
 async def bench(request):
-    tuning = Tuning(is_local=request.param == "one commit", is_coalescing_on=request.param != "apart")
-    return await make_bench(tuning=tuning)
+    return await make_bench(tuning=Tuning(is_local=request.param == "one commit"))
 
 
 @pytest.fixture

@@ -28,7 +28,7 @@ async def test_the_event_loop_runs_while_a_small_message_meets_many_filters():
     await asyncio.sleep(0)
 
     assert not matching.done()
-    assert [one.endpoint for one in (await matching)[0]] == [arn_of("q7")]
+    assert [one.subscription.endpoint for one in (await matching)[0]] == [arn_of("q7")]
 
 
 async def test_other_topics_and_threads_work_while_the_publishes_of_one_topic_are_stuck(monkeypatch):

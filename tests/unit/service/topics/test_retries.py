@@ -18,13 +18,12 @@ from tests.unit.service.topics.publishing import create_topic, listen, publish, 
 FIRST, SECOND, THIRD = (Invocation(bytes(range(16)), attempt) for attempt in (1, 2, 3))
 
 
-@pytest.fixture(params=["joint sends", "separate sends", "two nodes"])
+@pytest.fixture(params=["one commit", "a write for each queue", "two nodes"])
 async def nodes(request):
     """The nodes of the first attempt and of the retries."""
     if request.param == "two nodes":
         return (await two_nodes())[1:3]
-    is_joint = request.param == "joint sends"
-    return [await make_bench(tuning=Tuning(is_local=is_joint, is_coalescing_on=is_joint))] * 2
+    return [await make_bench(tuning=Tuning(is_local=request.param == "one commit"))] * 2
 
 
 async def attempt(bench, topic, invocation, count=1):
