@@ -62,7 +62,7 @@ class Meter:
             (LoopConnection, "push", self._push),
             (LoopConnection, "process_msg", self._take_frame),
             (Connection, "start", self._start),
-            (Connection, "_send", self._send),
+            (Connection, "call", self._send),
             (Connection, "_is_published", self._hear),
         ]
         with ExitStack() as stack:
@@ -109,8 +109,8 @@ class Meter:
         self._nodes[link] = NODE.get()
         return call(link)
 
-    def _send(self, call: _Call, link: Connection, *command: Any) -> Any:
-        reply, name = call(link, *command), _name_command(command)
+    def _send(self, call: _Call, link: Connection, *command: Any, **named: Any) -> Any:
+        reply, name = call(link, *command, **named), _name_command(command)
 
         def count_reply(done: asyncio.Future[object]) -> None:
             if not done.cancelled() and done.exception() is None:

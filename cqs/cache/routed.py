@@ -4,32 +4,14 @@ server that can't be reached fails the calls on its own shards, and no others.""
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Iterable, Sequence
+from functools import partial
+from typing import TYPE_CHECKING, Any
 
-from cqs.cache.interface import (
-    Backlog,
-    BackoffRule,
-    Counts,
-    Entry,
-    KeyClaim,
-    Outcome,
-    Page,
-    Residency,
-    Revealed,
-    ShardState,
-    ShardSummary,
-    State,
-    Taken,
-    TakeRequest,
-    Ticket,
-)
-from cqs.cache.overflow import Overflow
+from cqs.cache.interface import QueueCache, ShardSummary, TakeRequest
 from cqs.cache.router import Router
 from cqs.cache.server import CacheServer
 from cqs.cache.wakeups import ShardWaiters
 from cqs.errors import CacheUnavailable
-from cqs.model.invocation import Invocation
-from cqs.model.message import Message
-from cqs.model.pool import Pool, Selection
 from cqs.model.sharding.server_list import ServerState
 from cqs.model.sharding.shard import Shard
 
@@ -38,7 +20,8 @@ OTHER_SERVER_S = 1.0
 
 
 class RoutedCache:
-    """Implements `QueueCache` over several servers, by passing each call to the one that holds its shard.
+    """Implements `QueueCache` over several servers, by passing each call to the one that holds its shard. The
+    methods here ask several servers. Every other call of the contract is `Router.forward`.
 
     `vesting` and `vesting_wait_ms` wait for every server that they ask. So they ask only the prompt servers, or with
     `is_for_slow` only the slow ones."""
@@ -46,51 +29,13 @@ class RoutedCache:
     def __init__(self, router: Router, *, is_for_slow: bool = False) -> None:
         self._router = router
         self._is_for_slow = is_for_slow
-        self._route = router.wait_for_place
+        for name in dir(QueueCache):
+            if not name.startswith("_") and not hasattr(self, name):
+                setattr(self, name, partial(router.forward, name))
 
-    async def state(self, shard: Shard) -> ShardState:
-        server, shard, _ = await self._route(shard)
-        return await server.cache.state(shard)
+    if TYPE_CHECKING:
 
-    async def begin_fill(
-        self, shard: Shard, retention_ms: int, pool: Pool | None = None, is_partial: bool = False
-    ) -> int | None:
-        server, shard, _ = await self._route(shard)
-        return await server.cache.begin_fill(shard, retention_ms, pool, is_partial)
-
-    async def begin_top_up(self, shard: Shard) -> tuple[int, Overflow] | None:
-        server, shard, _ = await self._route(shard)
-        return await server.cache.begin_top_up(shard)
-
-    async def fill(
-        self, shard: Shard, epoch: int, entries: Sequence[Entry], *, is_last: bool, rest: Overflow | None = None
-    ) -> bool:
-        server, shard, _ = await self._route(shard)
-        return await server.cache.fill(shard, epoch, entries, is_last=is_last, rest=rest)
-
-    async def put(self, shard: Shard, entries: Sequence[Entry], epoch: int | None = None, window: int = 0) -> Residency:
-        server, shard, _ = await self._route(shard)
-        return await server.cache.put(shard, entries, epoch, window)
-
-    async def find_bodiless(self, shard: Shard, start: int, count: int) -> tuple[int, list[int]]:
-        server, shard, _ = await self._route(shard)
-        return await server.cache.find_bodiless(shard, start, count)
-
-    async def add_contents(self, shard: Shard, epoch: int, messages: Sequence[Message]) -> int:
-        server, shard, _ = await self._route(shard)
-        return await server.cache.add_contents(shard, epoch, messages)
-
-    async def take(self, shard: Shard, request: TakeRequest) -> Taken:
-        server, shard, _ = await self._route(shard)
-        return await server.cache.take(shard, request)
-
-    async def lock(self, shard: Shard, token: int, hold_ms: int) -> bool:
-        server, shard, _ = await self._route(shard)
-        return await server.cache.lock(shard, token, hold_ms)
-
-    async def forget_takes(self, shard: Shard, invocations: Sequence[Invocation]) -> None:
-        server, shard, _ = await self._route(shard)
-        await server.cache.forget_takes(shard, invocations)
+        def __getattr__(self, name: str) -> Any: ...
 
     async def find_ready(self, shards: Sequence[Shard], request: TakeRequest) -> dict[Shard, bool]:
         async def list_empty(server: CacheServer, placed: dict[Shard, Shard]) -> list[Shard]:
@@ -103,76 +48,6 @@ class RoutedCache:
             by_server = await self._split_by_server(shards)
             empty.update(*await _gather_reached(list_empty(*part) for part in by_server.items()))
         return {shard: shard in replaying for shard in shards if shard not in empty}
-
-    async def hide(
-        self, shard: Shard, ticket: Ticket, until_ms: int, may_shorten: bool = True, backoff: BackoffRule | None = None
-    ) -> Outcome:
-        server, shard, _ = await self._route(shard)
-        return await server.cache.hide(shard, ticket, until_ms, may_shorten, backoff)
-
-    async def take_chosen(self, shard: Shard, addresses: Sequence[int], hold_ms: int) -> list[int | None] | None:
-        server, shard, _ = await self._route(shard)
-        return await server.cache.take_chosen(shard, addresses, hold_ms)
-
-    async def adopt(self, shard: Shard, leased: Entry, number: int) -> Outcome:
-        server, shard, _ = await self._route(shard)
-        return await server.cache.adopt(shard, leased, number)
-
-    async def fence(self, shard: Shard, tickets: Sequence[Ticket], hold_ms: int) -> list[Outcome]:
-        server, shard, _ = await self._route(shard)
-        return await server.cache.fence(shard, tickets, hold_ms)
-
-    async def give_back(self, shard: Shard, tickets: Sequence[Ticket]) -> int:
-        server, shard, _ = await self._route(shard)
-        return await server.cache.give_back(shard, tickets)
-
-    async def register_pop(self, shard: Shard, tickets: Sequence[Ticket]) -> bool:
-        server, shard, _ = await self._route(shard)
-        return await server.cache.register_pop(shard, tickets)
-
-    async def remove(self, shard: Shard, addresses: Sequence[int]) -> int:
-        server, shard, _ = await self._route(shard)
-        return await server.cache.remove(shard, addresses)
-
-    async def filter_removed(self, shard: Shard, addresses: Sequence[int]) -> list[int]:
-        server, shard, _ = await self._route(shard)
-        return await server.cache.filter_removed(shard, addresses)
-
-    async def reveal(self, shard: Shard, retention_ms: int, limit: int, backoff: BackoffRule | None = None) -> Revealed:
-        server, shard, _ = await self._route(shard)
-        return await server.cache.reveal(shard, retention_ms, limit, backoff)
-
-    async def redelay(self, shard: Shard, delay_ms: int) -> None:
-        server, shard, _ = await self._route(shard)
-        await server.cache.redelay(shard, delay_ms)
-
-    async def peek(self, shard: Shard, state: State, after: int | None, limit: int) -> Page:
-        server, shard, _ = await self._route(shard)
-        return await server.cache.peek(shard, state, after, limit)
-
-    async def browse(self, shard: Shard, state: State, after: int | None, limit: int) -> Page:
-        server, shard, _ = await self._route(shard)
-        return await server.cache.browse(shard, state, after, limit)
-
-    async def lookup(self, shard: Shard, addresses: Sequence[int]) -> list[Entry | None]:
-        server, shard, _ = await self._route(shard)
-        return await server.cache.lookup(shard, addresses)
-
-    async def counts(self, shard: Shard) -> Counts:
-        server, shard, _ = await self._route(shard)
-        return await server.cache.counts(shard)
-
-    async def drop(self, shard: Shard, *, keeps_pops: bool = False) -> None:
-        server, shard, _ = await self._route(shard)
-        await server.cache.drop(shard, keeps_pops=keeps_pops)
-
-    async def configure(self, shard: Shard, pool: Pool | None) -> bool:
-        server, shard, _ = await self._route(shard)
-        return await server.cache.configure(shard, pool)
-
-    async def reserve_keys(self, shard: Shard, claims: Sequence[KeyClaim]) -> list[int] | None:
-        server, shard, _ = await self._route(shard)
-        return await server.cache.reserve_keys(shard, claims)
 
     async def record_sends(
         self, shard: Shard, keyed: Sequence[bytes], is_write: bool, is_everywhere: bool = False
@@ -190,22 +65,6 @@ class RoutedCache:
             raise CacheUnavailable("No Redis server can be reached.")
         answers = await _gather_reached(map(ask, reached if is_everywhere else reached[:2]))
         return [b"".join(records) for records in zip(*answers, strict=True)]
-
-    async def postpone(self, shard: Shard, ticket: Ticket, until_ms: int, is_counted: bool = True) -> Outcome:
-        server, shard, _ = await self._route(shard)
-        return await server.cache.postpone(shard, ticket, until_ms, is_counted)
-
-    async def list_backlogs(
-        self, shard: Shard, selection: Selection, after: str | None, limit: int, is_zone: bool
-    ) -> list[Backlog]:
-        server, shard, _ = await self._route(shard)
-        return await server.cache.list_backlogs(shard, selection, after, limit, is_zone)
-
-    async def scan_zones(
-        self, shard: Shard, selection: Selection, states: Sequence[State], after: bytes, limit: int
-    ) -> list[bytes]:
-        server, shard, _ = await self._route(shard)
-        return await server.cache.scan_zones(shard, selection, states, after, limit)
 
     async def survey(self, shards: Sequence[Shard]) -> list[ShardSummary | None]:
         by_server = await self._split_by_server(shards)

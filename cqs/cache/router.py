@@ -15,7 +15,7 @@ import asyncio
 import contextlib
 import math
 from collections.abc import AsyncIterator, Coroutine, Mapping
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -59,7 +59,8 @@ class Router:
         """Why no server may be used; "" = they may."""
         self.is_store_failing = False
         """The lease can't be renewed. Standard shards are then served without it: their receives check the store."""
-        self._until_s = float("inf")
+        self.leased_until_s = math.inf
+        """When the lease ends, by the monotonic clock."""
         self._wait_ends_s: float | None = None
         """Until when calls wait for the lease that has run out; None if none has waited yet."""
         self._settled = self._pins = 0
@@ -86,7 +87,7 @@ class Router:
     @property
     def is_leased(self) -> bool:
         """Whether no other node can have moved a shard without this one."""
-        return self._now_s() < self._until_s
+        return self._now_s() < self.leased_until_s
 
     async def start(self) -> None:
         """Connects to all servers; keeps retrying those that can't be reached."""
@@ -118,17 +119,26 @@ class Router:
             raise CacheUnavailable(f"The queue is moving to Redis {place.name}.")
         if (primary := self._primaries.get(place.name)) and primary != place.server.run_id:
             raise CacheUnavailable(f"Redis {place.name}: {place.server.trouble or _NOT_PRIMARY}")
-        if self._now_s() >= self._until_s and (shard.is_fifo or not self.is_store_failing):
+        if self._now_s() >= self.leased_until_s and (shard.is_fifo or not self.is_store_failing):
             raise CacheUnavailable(
                 "This node can't use Redis until it has read the list of Redis servers from the store again."
             )
         return place
 
-    async def wait_for_place(self, shard: Shard) -> Place:
-        """Returns the shard's place as `route` does, after `wait_for_lease`."""
-        if self._now_s() >= self._until_s:
-            await self.wait_for_lease()
-        return self.route(shard)
+    def forward(self, call: str, shard: Shard, *arguments: object, **named: object) -> Any:
+        """Passes this call of `QueueCache` to the shard's server, and returns its awaitable. A call that `route`
+        refuses is routed once more, after `wait_for_lease`."""
+        try:
+            server, placed, _ = self.route(shard)
+            method = getattr(server.cache, call)
+        except CacheUnavailable:
+            return self._forward_later(call, shard, *arguments, **named)
+        return method(placed, *arguments, **named)
+
+    async def _forward_later(self, call: str, shard: Shard, *arguments: object, **named: object) -> object:
+        await self.wait_for_lease()
+        server, placed, _ = self.route(shard)
+        return await getattr(server.cache, call)(placed, *arguments, **named)
 
     @contextlib.asynccontextmanager
     async def pin(self) -> AsyncIterator[None]:
@@ -185,7 +195,7 @@ class Router:
     def renew(self, until_s: float) -> None:
         """Extends the lease on the list: no other node takes this one for dead before `until_s`, by the monotonic
         clock."""
-        self._until_s, self.is_store_failing = until_s, False
+        self.leased_until_s, self.is_store_failing = until_s, False
         if self.is_leased:
             self._wait_ends_s = None
 

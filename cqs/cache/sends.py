@@ -14,6 +14,7 @@ table has several generations. When the newest has used its period or its bytes,
 import struct
 from collections.abc import Iterable, Iterator
 from enum import IntEnum
+from functools import lru_cache
 from typing import Protocol
 
 import msgspec
@@ -22,10 +23,10 @@ from cqs.cache.interface import Entry
 from cqs.model.invocation import WINDOW_MS, Invocation
 from cqs.model.sharding.shard import Shard, find_first
 
-_SHORT_ITEM, _LONG_ITEM = struct.Struct(">BB16sBBH"), struct.Struct(">BB16sBBH16sH")
+SHORT_ITEM, _LONG_ITEM = struct.Struct(">BB16sBBH"), struct.Struct(">BB16sBBH16sH")
 _RECORD = struct.Struct(">x16sBBH16sH")
 CALL_BYTES, KEY_BYTES, ATTEMPT_AT = 23, 24, 17
-_SHORT_BYTES, RECORD_BYTES = _SHORT_ITEM.size - 1, _RECORD.size
+SHORT_BYTES, RECORD_BYTES = SHORT_ITEM.size - 1, _RECORD.size
 TOOK_MS_MAX = 65_535
 RECORDS_MAX = 16
 """The most records of one key in a generation."""
@@ -86,48 +87,36 @@ class Addressed(Protocol):
     def invocation(self) -> Invocation | None: ...
 
 
+@lru_cache(4_096)
+def name_queue(shard: Shard) -> bytes:
+    """Returns the beginning of all keys of the shard's queue."""
+    return find_first(shard).storage_id.to_bytes(8)
+
+
 def encode(shard: Shard, messages: Iterable[Addressed], stage: Stage, took_ms: int = 0) -> list[bytes]:
     """Returns the key and record of each message, or b"" for one without an invocation."""
-    queue, number = find_first(shard).storage_id.to_bytes(8), shard.number
+    queue, number = name_queue(shard), shard.number
     return [
-        queue + call.key[:-1] + _pack_item(call, one.address, stage, number, took_ms)
+        queue + call.key[:-1] + pack_item(call, one.address, stage, number, took_ms)
         if (call := one.invocation)
         else b""
         for one in messages
     ]
 
 
-def encode_calls(shard: Shard, entries: Iterable[SentEntry]) -> tuple[list[bytes], int | None]:
-    """Returns the calls of a put and their items in turns, and their cost in bytes unless there is a repeat."""
-    calls: dict[bytes, bytes] = {}
-    number, stage, pack, cost, has_repeat = shard.number, Stage.STORED, _SHORT_ITEM.pack, 0, False
-    for one in entries:
-        if (call := one.invocation) is not None:
-            if call.origin or call.attempt > 1:
-                item, has_repeat = _pack_item(call, one.address, stage, number, 0), has_repeat or call.attempt > 1
-            else:
-                item = pack(call.key[15], _SHORT_BYTES, one.address.to_bytes(16), 1, stage, number)
-            name = call.key[:15]
-            calls[name] = calls[name] + item if name in calls else item
-            cost += len(item) + ITEM_COST
-    queue, words = find_first(shard).storage_id.to_bytes(8), []
-    for name, items in calls.items():
-        words += [queue + name, items]
-    return words, None if has_repeat else cost + CALL_COST * len(calls)
-
-
-def _pack_item(call: Invocation, address: int, stage: Stage, shard: int, took_ms: int) -> bytes:
+def pack_item(call: Invocation, address: int, stage: Stage, shard: int, took_ms: int) -> bytes:
+    """Returns the item of one attempt's copy."""
     fields = address.to_bytes(16), call.attempt, stage, shard
     if call.origin or took_ms:
         return _LONG_ITEM.pack(call.key[-1], RECORD_BYTES, *fields, call.origin.to_bytes(16), took_ms)
-    return _SHORT_ITEM.pack(call.key[-1], _SHORT_BYTES, *fields)
+    return SHORT_ITEM.pack(call.key[-1], SHORT_BYTES, *fields)
 
 
 def split(joined: bytes, prefix_bytes: int = 0) -> Iterator[bytes]:
     """Yields the records in a text, each with the bytes that stand before it."""
     start = 0
     while start < len(joined):
-        end = start + prefix_bytes + max(joined[start + prefix_bytes], _SHORT_BYTES)
+        end = start + prefix_bytes + max(joined[start + prefix_bytes], SHORT_BYTES)
         yield joined[start:end]
         start = end
 

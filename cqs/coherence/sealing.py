@@ -322,8 +322,8 @@ class _SealedCache:
         taken = await self.cache.take(shard, request)
         for some in (taken.received, taken.dead):
             for index, one in enumerate(some):
-                if one.message is not None and _is_sealed(one.message):
-                    some[index] = self._unseal_or_drop(shard, one, one.message)
+                if (message := one.message) is not None and message.body == SEALED_BODY and _is_sealed(message):
+                    some[index] = self._unseal_or_drop(shard, one, message)
         return taken
 
     def _unseal_or_drop(self, shard: Shard, received: Received, message: Message) -> Received:

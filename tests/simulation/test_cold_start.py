@@ -5,10 +5,10 @@ import asyncio
 
 import pytest
 
-from cqs.cache.routed import RoutedCache
 from cqs.cluster.membership import Membership
 from cqs.service.receive import ReceiveRequest
 from tests.simulation import sdk
+from tests.simulation.cache import CacheLink
 from tests.simulation.clients import Clients
 from tests.simulation.history import NodeLoss
 from tests.simulation.plan import STANDARD, Plan
@@ -55,11 +55,12 @@ async def wait(world):
 def retry_receive(*between, before=wait, after=wait):
     """Sends a message, and receives it with a call whose first answer is lost. Takes the steps `between` before the
     retry. Returns how many messages the retry got, and whether the check reports a miss."""
-    fill = RoutedCache.fill
+    call = CacheLink._call
 
-    async def fill_slowly(*arguments, **named):
-        await asyncio.sleep(LOAD_S)
-        return await fill(*arguments, **named)
+    async def fill_slowly(link, name, *rest):
+        if name == "fill":
+            await asyncio.sleep(LOAD_S)
+        return await call(link, name, *rest)
 
     class Scripted(Simulation):
         async def play(self):
@@ -71,7 +72,7 @@ def retry_receive(*between, before=wait, after=wait):
             await wait(self)
             with pytest.MonkeyPatch.context() as patch:
                 patch.setattr(sdk, "invoke", lose_first_answer)
-                patch.setattr(RoutedCache, "fill", fill_slowly)
+                patch.setattr(CacheLink, "_call", fill_slowly)
                 await clients._receive(STANDARD, ReceiveRequest(count_max=1, visibility_ms=60_000, wait_ms=0))
             await after(self)
             return self._check()

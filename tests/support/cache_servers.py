@@ -83,7 +83,7 @@ class WatchedCache(RoutedCache):
     looked: asyncio.Event | None = None
 
     async def take(self, shard: Shard, request: TakeRequest) -> Taken:
-        taken = await super().take(shard, request)
+        taken = await self._router.forward("take", shard, request)
         self._count_look(request)
         return taken
 

@@ -24,7 +24,8 @@ class Breaker:
 
     def __init__(self, rng: random.Random) -> None:
         self._rng = rng
-        self._failures = 0
+        self.failures = 0
+        """How many calls have failed in a row. While it is 0, every call is allowed and a success changes nothing."""
         self._failed_probes = 0
         self._closed_again_ms: float | None = None
         self._is_probing = False
@@ -44,7 +45,7 @@ class Breaker:
         return True
 
     def succeeded(self) -> None:
-        self._failures = 0
+        self.failures = 0
         self._failed_probes = 0
         self._closed_again_ms = None
         self._is_probing = False
@@ -54,10 +55,10 @@ class Breaker:
         self._is_probing = False
 
     def failed(self, now_ms: float) -> None:
-        self._failures += 1
+        self.failures += 1
         if self._is_probing:
             self._failed_probes += 1
-        if self._is_probing or self._failures >= FAILURES_MAX:
+        if self._is_probing or self.failures >= FAILURES_MAX:
             self._is_probing = False
             pause_ms = 1_000 * _BACKOFF.compute_s(1 + self._failed_probes)
             self._closed_again_ms = now_ms + pause_ms * (0.5 + self._rng.random() / 2)

@@ -11,11 +11,11 @@ from page to page, so a filler that dies leaves it absent.
 import asyncio
 import random
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from functools import partial
-from itertools import chain, count
-from typing import Any, cast
+from itertools import batched, chain, count
+from typing import cast
 
 from msgspec.structs import replace
 
@@ -46,17 +46,16 @@ from cqs.cache.interface import (
 from cqs.cache.overflow import Overflow
 from cqs.cache.redis import codec, inspection, keys
 from cqs.cache.redis.inspection import look, peek_page
-from cqs.cache.redis.replies import ConnectionLost, Refused, Reply
+from cqs.cache.redis.replies import ConnectionLost, Refused
 from cqs.cache.redis.script import ScriptRunner
 from cqs.cache.redis.scripts import load
-from cqs.cache.redis.shard_scripts import ShardScripts
+from cqs.cache.redis.shard_scripts import ShardScripts, hold_reservations
 from cqs.cache.sends import CALL_BYTES, KEY_BYTES, SentEntry
 from cqs.errors import CacheUnavailable
 from cqs.model.invocation import Invocation
 from cqs.model.message import Message
 from cqs.model.pool import Pool, Selection
 from cqs.model.sharding.shard import Shard
-from cqs.util.coalescer import Coalescer
 
 KEEP_MS = 3_600_000
 FILL_LEASE_MS = 10_000
@@ -75,7 +74,7 @@ RETRIED_CALLS_MAX, RETRIES_MAX, RETRY_PAUSE_S = 10_000, 600, 0.1
 _OUTCOME = {b"done": Outcome.DONE, b"gone": Outcome.GONE, b"stale": Outcome.STALE}
 _EPOCH_BITS = 53
 
-_Calls = tuple[Invocation | None, ...]
+_pages = partial(batched, n=ENTRIES_MAX)
 
 _FORGET_TAKES, _LOCK = map(load, ("forget_takes", "lock"))
 _BEGIN_FILL, _FILL, _PUT, _TAKE, _HIDE, _ADOPT = map(load, ("begin_fill", "fill", "put", "take", "hide", "adopt"))
@@ -99,15 +98,14 @@ class RedisCache:
         self._rng = rng
         self._node_id = b"%016x" % rng.getrandbits(64)
         self.scripts = ShardScripts(server, keep_ms, now_ms, self._node_id)
-        self._run, self._free = self.scripts.run, self.scripts.run_freeing
+        self._run = self.scripts.run
         self._takes = count()
-        self._coalescer = Coalescer()
         self._retries = _Retries(server)
         self._run_late = ShardScripts(server, keep_ms, now_ms, self._node_id + b"-late").run
         """Runs a retry under another name, so that the server wakes this node's receives too: no caller is left to."""
 
     async def state(self, shard: Shard) -> ShardState:
-        residency, epoch = cast("list[bytes]", await self._run(_STATE, shard))
+        residency, epoch = await self._run(_STATE, shard)
         return ShardState(codec.RESIDENCY[residency], int(epoch))
 
     async def begin_fill(
@@ -129,81 +127,46 @@ class RedisCache:
     async def fill(
         self, shard: Shard, epoch: int, entries: Sequence[Entry], *, is_last: bool, rest: Overflow | None = None
     ) -> bool:
-        pages = _pages(entries, FIFO_MAX if shard.is_fifo else ENTRIES_MAX)
+        pages = list(_pages(entries, n=FIFO_MAX if shard.is_fifo else ENTRIES_MAX)) or [()]
         for number, page in enumerate(pages, 1):
             is_end = int(is_last and number == len(pages))
-            words = self._entry_words(shard, page)
+            words = codec.encode_entries(page, shard.is_fifo, self.server.has_room)
             if not await self._run(_FILL, shard, epoch, is_end, FILL_LEASE_MS, *codec.encode_overflow(rest), *words):
                 return False
             self.server.add_entries(len(page))
         return True
 
     async def put(self, shard: Shard, entries: Sequence[Entry], epoch: int | None = None, window: int = 0) -> Residency:
-        residency: Reply = b"a"
-        fence = b"" if epoch is None else b"%d" % epoch
-        for page in _pages(entries):
-            limits = window, self.server.capacity or 0
-            words = self._entry_words(shard, page)
+        server, fence = self.server, b"" if epoch is None else b"%d" % epoch
+        for page in _pages(entries) if entries else [()]:
+            capacity, words = server.capacity or 0, codec.encode_entries(page, shard.is_fifo, server.has_room)
             if page and type(page[0]) is SentEntry:
-                calls, cost = sends.encode_calls(shard, cast("Sequence[SentEntry]", page))
-                if calls:
-                    budget = self.server.sends_budget_bytes
-                    words += (*calls, b"%d" % len(calls), b"%d" % cost if cost else b"", b"%d" % budget)
-            residency = await self._free(_PUT, shard, len(page), fence, *limits, *words)
-            self.server.add_entries(len(page))
-        return codec.RESIDENCY[cast(bytes, residency)]
+                words += codec.encode_sends(shard, page, server.sends_budget_bytes)
+            residency = await self._run(_PUT, shard, fence, window, capacity, *words, freed=len(page))
+            server.add_entries(len(page))
+        return codec.RESIDENCY[residency]
 
     async def find_bodiless(self, shard: Shard, start: int, count: int) -> tuple[int, list[int]]:
         if not self.server.has_room(CONTENT_BYTES_MAX):
             return 0, []
-        epoch, *found = cast("list[bytes]", await self._run(_FIND_BODILESS, shard, start, count)) or [b"0"]
+        epoch, *found = await self._run(_FIND_BODILESS, shard, start, count) or [b"0"]
         return int(epoch), list(map(codec.decode_address, found))
 
     async def add_contents(self, shard: Shard, epoch: int, messages: Sequence[Message]) -> int:
         kept = 0
         for page in _pages(messages):
-            pairs = [(codec.encode_address(one.address), word) for one in page if (word := self._admit_content(one))]
-            if pairs:
-                kept += cast(int, await self._run(_ADD_CONTENTS, shard, epoch, *chain(*pairs)))
+            contents = [(one.address, codec.encode_content(one, self.server.has_room)) for one in page]
+            if pairs := [(codec.encode_address(address), content) for address, content in contents if content]:
+                kept += await self._run(_ADD_CONTENTS, shard, epoch, *chain(*pairs))
         return kept
 
     async def take(self, shard: Shard, request: TakeRequest) -> Taken:
-        """Puts ready messages in flight and returns them. Concurrent equal takes share a script, and the first is told
-        of dead and expired messages. Takes do not share a script where one large take differs from several small ones:
-        with groups or zones, replays, or messages that stay ready. A script that found something has not registered the
-        node, so a waiting take that got none of it is repeated alone."""
-        is_grouped, calls = shard.is_fifo or request.pool_version, request.invocations
-        if is_grouped or request.request_id or not request.visibility_ms or request.retry:
-            return await self._take(shard, request, request.count_max, calls)
-        key = shard, replace(request, invocations=()) if calls else request, len(calls)
-        wanted = [calls] * request.count_max
-        taken, start = await self._coalescer.call(key, wanted, partial(self._take_all, shard, request))
-        if not start and len(taken.received) <= request.count_max:
-            return taken
-        own = taken.received[start : start + request.count_max]
-        if request.is_waiting and start and not own and (taken.received or taken.dead or taken.expired):
-            return await self._take(shard, request, request.count_max, calls)
-        return replace(taken, received=own, dead=[], expired=[]) if start else replace(taken, received=own)
-
-    def _take_all(self, shard: Shard, request: TakeRequest, wanted: Sequence[_Calls]) -> Awaitable[Taken]:
-        """Joins equal takes. `wanted` has the calls of each take, once for each message that it asks for."""
-        return self._take(shard, request, len(wanted), sum(wanted[:: request.count_max], ()))
-
-    def _encode_calls(self, calls: _Calls, count_max: int) -> list[bytes | int]:
-        """Returns the arguments by which a script records these calls of SDKs."""
-        if not calls:
-            return []
-        bytes_max = min(RECEIVES_BYTES_MAX, int(RECEIVES_SHARE * self.server.memory_max) or RECEIVES_BYTES_MAX)
-        attempt = calls[0].attempt if calls[0] else 1
-        return [bytes_max, attempt, count_max // len(calls), *[one.key if one else b"" for one in calls]]
-
-    async def _take(self, shard: Shard, request: TakeRequest, count_max: int, calls: _Calls) -> Taken:
         request_id, replay_ms, slot = request.request_id.encode(), request.replay_ms, b""
         if not request_id:
             number = next(self._takes)
             request_id, replay_ms, slot = b"%x" % number, RETRY_REPLAY_MS, b"%b-%x" % (self._node_id, number % SLOTS)
         words = (
-            count_max,
+            request.count_max,
             request.visibility_ms,
             request.retention_ms,
             request.receive_count_max,
@@ -214,23 +177,22 @@ class RedisCache:
             int(request.is_waiting),
             codec.encode_controls(request) if request.interval_us or request.backoff else request.pool_version,
         )
-        freed = 0 if request.visibility_ms else count_max
-        revealed, call_words = 0, self._encode_calls(calls, count_max)
+        freed = 0 if request.visibility_ms else request.count_max
+        revealed, calls = 0, self._encode_calls(request.invocations, request.count_max)
         for _ in range(LOOKS_MAX):
             try:
-                reply = await self._free(_TAKE, shard, freed, *words, *call_words)
+                received_ms, *received = await self._run(_TAKE, shard, *words, *calls, freed=freed)
             except ConnectionLost:
                 try:
                     if not await self.server.regained():
                         raise
-                    reply = await self._free(_TAKE, shard, freed, *words, *call_words)
+                    received_ms, *received = await self._run(_TAKE, shard, *words, *calls, freed=freed)
                 except CacheUnavailable:
                     if slot:
                         self._retries.add(partial(self._undo_take, shard, words))
                     raise
-            received_ms, *received = cast("list[Any]", reply)
             if len(received) % 4 == 0:
-                return Taken(received=codec.decode_received(received, received_ms), revealed=revealed)
+                return Taken(received=received and codec.decode_received(received, received_ms), revealed=revealed)
             *unusual, wait_ms = received.pop()
             residency, is_over, is_unfinished, dead, expired, due, is_low, is_replay, superseded, old = unusual
             revealed += due
@@ -254,6 +216,14 @@ class RedisCache:
             superseded=tuple(map(codec.decode_address, superseded)),
         )
 
+    def _encode_calls(self, calls: Sequence[Invocation | None], count_max: int) -> list[bytes | int]:
+        """Returns the arguments by which a script records these calls of SDKs."""
+        if not calls:
+            return []
+        bytes_max = min(RECEIVES_BYTES_MAX, int(RECEIVES_SHARE * self.server.memory_max) or RECEIVES_BYTES_MAX)
+        attempt = calls[0].attempt if calls[0] else 1
+        return [bytes_max, attempt, count_max // len(calls), *[one.key if one else b"" for one in calls]]
+
     async def _undo_take(self, shard: Shard, words: Sequence[bytes | int]) -> None:
         """Gives back what a failed take has hidden. Not for a client's request id, whose repeat may hold the messages.
 
@@ -265,8 +235,7 @@ class RedisCache:
         gives m back ─────────────────────────► m is ready, and need not wait for its visibility timeout
         """
         _count_max, *same, _is_waiting, controls = words
-        reply = await self._run_late(_TAKE, shard, 0, *same, 0, controls)
-        received_ms, *received = cast("list[Any]", reply)
+        received_ms, *received = await self._run_late(_TAKE, shard, 0, *same, 0, controls)
         if lost := codec.decode_received(received[: len(received) // 4 * 4], received_ms):
             self._give_back_later(shard, [one.ticket for one in lost])
 
@@ -277,37 +246,37 @@ class RedisCache:
         return bool(await self._run(_LOCK, shard, token, hold_ms))
 
     async def forget_takes(self, shard: Shard, invocations: Sequence[Invocation]) -> None:
-        await self._run(_FORGET_TAKES, shard, *self._encode_calls(tuple(invocations), 0))
+        await self._run(_FORGET_TAKES, shard, *self._encode_calls(invocations, 0))
 
     async def find_ready(self, shards: Sequence[Shard], request: TakeRequest) -> dict[Shard, bool]:
         words = request.in_flight_max, request.request_id.encode(), int(request.is_waiting), request.pool_version
         retry = self._encode_calls(request.invocations, request.count_max) if request.retry else ()
-        found = cast("list[tuple[int, int]]", await self.scripts.run_on_server(_FIND_READY, shards, *words, *retry))
+        found = await self.scripts.run_on_server(_FIND_READY, shards, *words, *retry)
         return {shards[index]: bool(is_replay) for index, is_replay in found}
 
     async def hide(
         self, shard: Shard, ticket: Ticket, until_ms: int, may_shorten: bool = True, backoff: BackoffRule | None = None
     ) -> Outcome:
         words = (*codec.encode_tickets([ticket]), max(0, until_ms), int(may_shorten), *codec.encode_backoff(backoff))
-        return _OUTCOME[cast(bytes, await self._free(_HIDE, shard, int(may_shorten), *words))]
+        return _OUTCOME[await self._run(_HIDE, shard, *words, freed=int(may_shorten))]
 
     async def take_chosen(self, shard: Shard, addresses: Sequence[int], hold_ms: int) -> list[int | None] | None:
-        numbers = await self._run(_TAKE_CHOSEN, shard, hold_ms, *map(codec.encode_address, addresses))
-        return [None if number < 0 else number for number in cast("list[int]", numbers)] or None
+        numbers = await self._run(_TAKE_CHOSEN, shard, hold_ms, *codec.encode_addresses(addresses))
+        return [None if number < 0 else number for number in numbers] or None
 
     async def adopt(self, shard: Shard, leased: Entry, number: int) -> Outcome:
         replaced = codec.encode_tickets([Ticket(leased.address, number)])
         words = (leased.receive_number, leased.visible_ms, leased.receive_count, leased.first_receive_ms)
-        return _OUTCOME[cast(bytes, await self._run(_ADOPT, shard, *replaced, *words))]
+        return _OUTCOME[await self._run(_ADOPT, shard, *replaced, *words)]
 
     async def fence(self, shard: Shard, tickets: Sequence[Ticket], hold_ms: int) -> list[Outcome]:
         outcomes = await self._run(_FENCE, shard, hold_ms, *codec.encode_tickets(tickets))
-        found = [_OUTCOME[word] for word in cast("list[bytes]", outcomes)]
+        found = [_OUTCOME[word] for word in outcomes]
         return found or [Outcome.GONE] * len(tickets)
 
     async def give_back(self, shard: Shard, tickets: Sequence[Ticket]) -> int:
         try:
-            return cast(int, await self._free(_GIVE_BACK, shard, len(tickets), *codec.encode_tickets(tickets)))
+            return cast(int, await self._run(_GIVE_BACK, shard, *codec.encode_tickets(tickets), freed=len(tickets)))
         except CacheUnavailable as error:
             if not isinstance(error, Refused):
                 self._give_back_later(shard, tickets)
@@ -319,26 +288,24 @@ class RedisCache:
     async def remove(self, shard: Shard, addresses: Sequence[int]) -> int:
         known = 0
         for page in _pages(addresses):
-            if page:
-                freed = len(page) if shard.is_fifo else 0
-                words = map(codec.encode_address, page)
-                known += cast(int, await self._free(_REMOVE, shard, freed, self.server.capacity or 0, *words))
+            words, freed = codec.encode_addresses(page), len(page) if shard.is_fifo else 0
+            known += await self._run(_REMOVE, shard, self.server.capacity or 0, *words, freed=freed)
         return known
 
     async def filter_removed(self, shard: Shard, addresses: Sequence[int]) -> list[int]:
         removed: list[bytes] = []
-        for page in filter(None, _pages(addresses)):
-            removed += cast("list[bytes]", await self._run(_REMOVED, shard, *map(codec.encode_address, page)))
+        for page in _pages(addresses):
+            removed += await self._run(_REMOVED, shard, *codec.encode_addresses(page))
         return list(map(codec.decode_address, removed))
 
     async def reveal(self, shard: Shard, retention_ms: int, limit: int, backoff: BackoffRule | None = None) -> Revealed:
         visible, expired, backed_off, is_check_due = 0, list[int](), 0, False
         same = keys.vesting_name(shard), *codec.encode_backoff(backoff)
-        with self.scripts.freeing(shard) as free:
+        with hold_reservations() as held:
             while True:
                 page = min(limit, FIFO_MAX) if shard.is_fifo else limit
-                reply = await free(_REVEAL, page, retention_ms, page, *same)
-                count, next_ms, words, unblocked, is_due, delayed = cast("list[Any]", reply)
+                reply = await self._run(_REVEAL, shard, retention_ms, page, *same, freed=page, held=held)
+                count, next_ms, words, unblocked, is_due, delayed = reply
                 visible, backed_off, is_check_due = visible + count, backed_off + delayed, is_check_due or bool(is_due)
                 expired += map(codec.decode_address, words)
                 limit -= (touched := count + len(words) + delayed)
@@ -348,9 +315,9 @@ class RedisCache:
 
     async def redelay(self, shard: Shard, delay_ms: int) -> None:
         for is_later in (0, 1):
-            cursor: Reply = b""
+            cursor = b""
             while True:
-                cursor = await self._run(_REDELAY, shard, delay_ms, cast(bytes, cursor), ENTRIES_MAX, is_later)
+                cursor = await self._run(_REDELAY, shard, delay_ms, cursor, ENTRIES_MAX, is_later)
                 if not cursor:
                     break
 
@@ -371,8 +338,7 @@ class RedisCache:
     async def lookup(self, shard: Shard, addresses: Sequence[int]) -> list[Entry | None]:
         known: list[Entry | None] = []
         for page in _pages(addresses):
-            reply = await self._run(_LOOKUP, shard, *map(codec.encode_address, page)) if page else []
-            found = cast("list[list[bytes | None]]", reply) or [[]] * len(page)
+            found = await self._run(_LOOKUP, shard, *codec.encode_addresses(page)) or [[]] * len(page)
             known += map(codec.decode_entry, page, found, strict=True)
         return known
 
@@ -380,26 +346,22 @@ class RedisCache:
         return (await look(self.scripts, [shard], None))[0].counts
 
     async def survey(self, shards: Sequence[Shard]) -> list[ShardSummary | None]:
-        return [
-            summary
-            for page in _pages(shards, SURVEYED_MAX)
-            if page
-            for summary in await look(self.scripts, page, self.server.capacity)
-        ]
+        pages = _pages(shards, n=SURVEYED_MAX)
+        return [summary for page in pages for summary in await look(self.scripts, page, self.server.capacity)]
 
     async def drop(self, shard: Shard, *, keeps_pops: bool = False) -> None:
         await self._run(_DROP, shard, keys.vesting_name(shard), int(keeps_pops))
 
     async def vesting(self, limit: int) -> list[Shard]:
         names = await self.scripts.run_on_server(_VESTING, (), limit, VESTING_LEASE_MS)
-        return [keys.parse_shard(name) for name in cast("list[bytes]", names)]
+        return [keys.parse_shard(name) for name in names]
 
     async def vesting_wait_ms(self) -> int | None:
         return cast("int | None", await self.scripts.run_on_server(_VESTING_WAIT, ()))
 
     async def next_vesting_ms(self) -> int | None:
         time = await self.scripts.run_on_server(_NEXT_VESTING, (), LOOKS_MAX)
-        return int(cast(bytes, time)) if time else None
+        return int(time) if time else None
 
     async def configure(self, shard: Shard, pool: Pool | None) -> bool:
         return bool(await self._run(_CONFIGURE, shard, *codec.encode_pool(pool)))
@@ -409,21 +371,19 @@ class RedisCache:
         for claim in claims:
             words.append(paths.encode_key(claim.zone, claim.sequence))
             words += [codec.encode_address(one) if one else b"" for one in (claim.address, claim.replaced)]
-        owners = cast("list[bytes]", await self._run(_RESERVE, shard, RESERVATION_MS, *words))
+        owners = await self._run(_RESERVE, shard, RESERVATION_MS, *words)
         return list(map(codec.decode_address, owners)) or None
 
     async def record_sends(
         self, shard: Shard, keyed: Sequence[bytes], is_write: bool, is_everywhere: bool = False
     ) -> list[bytes]:
         found: list[bytes] = []
-        for page in filter(None, _pages(keyed)):
+        for page in _pages(keyed):
             calls, records = defaultdict[bytes, bytes](bytes), defaultdict[bytes, bytes](bytes)
             for one in page:
                 calls[one[:CALL_BYTES]] += one[CALL_BYTES:]
             words = int(is_write), self.server.sends_budget_bytes
-            reply = cast(
-                "list[bytes]", await self.scripts.run_on_server(_RECORD_SENDS, (), *words, *chain(*calls.items()))
-            )
+            reply = await self.scripts.run_on_server(_RECORD_SENDS, (), *words, *chain(*calls.items()))
             for call, items in zip(calls, reply, strict=True):
                 for item in sends.split(items, 1):
                     records[call + item[:1]] += item[1:]
@@ -432,7 +392,7 @@ class RedisCache:
 
     async def postpone(self, shard: Shard, ticket: Ticket, until_ms: int, is_counted: bool = True) -> Outcome:
         words = (*codec.encode_tickets([ticket]), until_ms, int(is_counted))
-        return _OUTCOME[cast(bytes, await self._run(_POSTPONE, shard, *words))]
+        return _OUTCOME[await self._run(_POSTPONE, shard, *words)]
 
     async def list_backlogs(
         self, shard: Shard, selection: Selection, after: str | None, limit: int, is_zone: bool
@@ -441,7 +401,7 @@ class RedisCache:
         reply = await self._run(_BACKLOGS, shard, *words, SAMPLED_ZONES_MAX)
         return [
             Backlog(paths.decode_name(path), ready, in_flight, delayed, int(oldest) if oldest else None)
-            for path, ready, in_flight, delayed, oldest in cast("list[tuple[bytes, int, int, int, bytes]]", reply)
+            for path, ready, in_flight, delayed, oldest in reply
         ]
 
     async def scan_zones(
@@ -449,22 +409,6 @@ class RedisCache:
     ) -> list[bytes]:
         reply = await self._run(_SCAN_ZONES, shard, paths.encode_selection(selection), after, limit, *states)
         return cast("list[bytes]", reply)
-
-    def _entry_words(self, shard: Shard, entries: Iterable[Entry]) -> list[bytes]:
-        words: list[bytes] = []
-        for entry in entries:
-            words += codec.encode_entry(entry, is_fifo=shard.is_fifo, content=self._admit_content(entry.message))
-        return words
-
-    def _admit_content(self, message: Message | None) -> bytes:
-        """Encodes a content and counts it against the server's budget. Returns b"" for one that is not kept."""
-        content = codec.encode_message(message) if message and len(message.body) < CONTENT_BYTES_MAX else b""
-        return content if content and len(content) <= CONTENT_BYTES_MAX and self.server.has_room(len(content)) else b""
-
-
-def _pages[T](items: Sequence[T], size: int = ENTRIES_MAX) -> list[Sequence[T]]:
-    """Splits into at least one page, which may be empty."""
-    return [items] if len(items) <= size else [items[start : start + size] for start in range(0, len(items), size)]
 
 
 class _Retries:

@@ -9,18 +9,29 @@
 Bodies are copied as they are, never escaped or parsed. A leading zero in a meta stands for `Received.is_recorded`.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any, cast
 
 import msgspec
 
-from cqs.cache.interface import REOFFERED_MAX, BackoffRule, Entry, Received, Residency, State, TakeRequest, Ticket
+from cqs.cache.interface import (
+    CONTENT_BYTES_MAX,
+    REOFFERED_MAX,
+    BackoffRule,
+    Entry,
+    Received,
+    Residency,
+    State,
+    TakeRequest,
+    Ticket,
+)
 from cqs.cache.overflow import Notes, Overflow
 from cqs.cache.paths import encode_tenant
-from cqs.cache.sends import SentEntry
+from cqs.cache.sends import CALL_COST, ITEM_COST, SHORT_BYTES, SHORT_ITEM, SentEntry, Stage, name_queue, pack_item
 from cqs.errors import CacheUnavailable
 from cqs.model.message import Attribute, Message
 from cqs.model.pool import Pool
+from cqs.model.sharding.shard import Shard
 
 ADDRESS_BYTES = 16
 RESIDENCY = {b"a": Residency.ABSENT, b"i": Residency.INITIALIZING, b"r": Residency.READY}
@@ -28,6 +39,8 @@ _NEVER_RECEIVED = b"0"
 
 
 class _Content(msgspec.Struct, array_like=True, gc=False):
+    """The fields of a content, in their order."""
+
     body: str
     sent_ms: int
     visible_ms: int
@@ -52,13 +65,20 @@ def encode_address(address: int) -> bytes:
     return address.to_bytes(ADDRESS_BYTES, "big")
 
 
+def encode_addresses(addresses: Iterable[int]) -> list[bytes]:
+    return [address.to_bytes(ADDRESS_BYTES) for address in addresses]
+
+
 def decode_address(word: bytes) -> int:
     return int.from_bytes(word, "big")
 
 
-def encode_message(message: Message) -> bytes:
-    """Encodes a message without its address. The result is never empty."""
-    return _encoder.encode(
+def encode_content(message: Message, has_room: Callable[[int], bool]) -> bytes:
+    """Encodes a message without its address. Returns b"" for one that is too large, or for whose bytes there is no
+    room."""
+    if len(message.body) >= CONTENT_BYTES_MAX:
+        return b""
+    content = _encoder.encode(
         _Content(
             message.body,
             message.sent_ms,
@@ -76,10 +96,11 @@ def encode_message(message: Message) -> bytes:
             message.arrived_ms,
         )
     )
+    return content if len(content) <= CONTENT_BYTES_MAX and has_room(len(content)) else b""
 
 
-def decode_message(address: int, word: bytes) -> Message:
-    """Decodes what `encode_message` wrote. Raises CacheUnavailable when `word` is not a valid content."""
+def decode_content(address: int, word: bytes) -> Message:
+    """Decodes what `encode_content` wrote. Raises CacheUnavailable when `word` is not a valid content."""
     try:
         content = _decoder.decode(word)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
@@ -103,22 +124,42 @@ def decode_message(address: int, word: bytes) -> Message:
     )
 
 
-def encode_entry(entry: Entry, *, is_fifo: bool, content: bytes) -> tuple[bytes, bytes, bytes, bytes]:
-    """Encodes an entry, as `put.lua` and `fill.lua` expect it."""
-    group = entry.group.encode() if entry.group else b""
-    meta = (b"%d %020d %b" if is_fifo else b"%d %d %b") % (entry.sent_ms, entry.sequence, group)
-    if not content and type(entry) is SentEntry and entry.invocation:
-        meta = b"0" + meta
-    standing = _NEVER_RECEIVED
-    if entry.visible_ms or entry.receive_count or entry.receive_number:
-        standing = b"%d %d %d %d %d" % (
-            max(0, entry.visible_ms),
-            entry.state is State.IN_FLIGHT,
-            entry.receive_number,
-            entry.receive_count,
-            entry.first_receive_ms,
-        )
-    return entry.address.to_bytes(ADDRESS_BYTES, "big"), standing, meta, content
+def encode_entries(entries: Iterable[Entry], is_fifo: bool, has_room: Callable[[int], bool]) -> list[bytes]:
+    """Encodes each entry as four arguments of `put.lua` and `fill.lua`: its address, standing, meta and content."""
+    words: list[bytes] = []
+    meta_format = b"%d %020d %b" if is_fifo else b"%d %d %b"
+    for entry in entries:
+        content = encode_content(entry.message, has_room) if entry.message else b""
+        meta = meta_format % (entry.sent_ms, entry.sequence, entry.group.encode() if entry.group else b"")
+        if not content and type(entry) is SentEntry and entry.invocation:
+            meta = b"0" + meta
+        standing = _NEVER_RECEIVED
+        if entry.visible_ms or entry.receive_count or entry.receive_number:
+            lease = entry.state is State.IN_FLIGHT, entry.receive_number, entry.receive_count, entry.first_receive_ms
+            standing = b"%d %d %d %d %d" % (max(0, entry.visible_ms), *lease)
+        words += entry.address.to_bytes(ADDRESS_BYTES), standing, meta, content
+    return words
+
+
+def encode_sends(shard: Shard, entries: Iterable[Any], budget_bytes: int) -> list[bytes]:
+    """Returns the arguments by which `put_sends.lua` records the attempts of these `SentEntry`s, or none if they have
+    no attempts. The calls and their items alternate. Their cost in bytes is left out if there is a repeat."""
+    calls: dict[bytes, bytes] = {}
+    number, stage, pack, cost, has_repeat = shard.number, Stage.STORED, SHORT_ITEM.pack, 0, False
+    for one in entries:
+        if (call := one.invocation) is not None:
+            if call.origin or call.attempt > 1:
+                item, has_repeat = pack_item(call, one.address, stage, number, 0), has_repeat or call.attempt > 1
+            else:
+                item = pack(call.key[15], SHORT_BYTES, one.address.to_bytes(ADDRESS_BYTES), 1, stage, number)
+            name = call.key[:15]
+            calls[name] = calls[name] + item if name in calls else item
+            cost += len(item) + ITEM_COST
+    queue, words = name_queue(shard), []
+    for name, items in calls.items():
+        words += [queue + name, items]
+    cost_word = b"" if has_repeat else b"%d" % (cost + CALL_COST * len(calls))
+    return words and [*words, b"%d" % len(words), cost_word, b"%d" % budget_bytes]
 
 
 def encode_overflow(overflow: Overflow | None) -> tuple[bytes, int, bytes]:
@@ -181,10 +222,10 @@ def decode_entry(address: int, found: Sequence[bytes | None]) -> Entry | None:
     return entry
 
 
-def decode_received(words: Sequence[bytes | None], received_ms: int) -> list[Received]:
+def decode_received(words: Sequence[Any], received_ms: int) -> list[Received]:
     """Decodes the messages in the answer of `take.lua`: address, meta, lease and content of each."""
     received: list[Received] = []
-    each = iter(cast("Sequence[Any]", words))
+    each = iter(words)
     for word, meta, lease, content in zip(each, each, each, each, strict=True):
         sent, sequence, group = meta.split(b" ", 2)
         ends, number, count, first, _ = lease.split(b" ", 4)
@@ -195,7 +236,7 @@ def decode_received(words: Sequence[bytes | None], received_ms: int) -> list[Rec
                 sent_ms=int(sent),
                 group=group.decode() if group else None,
                 sequence=int(sequence),
-                message=decode_message(address, content) if content is not None else None,
+                message=decode_content(address, content) if content is not None else None,
                 receive_count=int(count),
                 first_receive_ms=int(first),
                 receive_number=int(number),

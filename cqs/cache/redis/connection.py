@@ -34,7 +34,7 @@ from typing import Any
 import hiredis
 from redis.exceptions import InvalidResponse, RedisError
 
-from cqs.cache.redis.driver import Driver, build_pool
+from cqs.cache.redis.driver import INCOMPLETE, Driver, build_pool
 from cqs.cache.redis.replies import (
     UNREACHABLE,
     ConnectionLost,
@@ -87,7 +87,6 @@ class Connection:
         self._on_push = on_push
         self._driver: Driver | None = None
         self._is_ready = self._is_closed = self._is_watching = False
-        self._reading: asyncio.Task[None] | None = None
         self._out: list[bytes] = []
         self._pending: deque[tuple[asyncio.Future[Reply], float]] = deque()
         """The calls that wait for an answer, each with the time at which it was made."""
@@ -164,14 +163,10 @@ class Connection:
                 await self._runner
         await asyncio.sleep(0)
 
-    def call(self, *command: Word) -> asyncio.Future[Reply]:
-        """Queues a command for the next write; the future gets Redis' reply or CacheUnavailable."""
-        if not self._is_ready:
-            raise self.build_error()
-        return self._send(*command)
-
-    def _send(self, *command: Word) -> asyncio.Future[Reply]:
-        if self._driver is None:
+    def call(self, *command: Word, is_greeting: bool = False) -> asyncio.Future[Reply]:
+        """Queues a command for the next write; the future gets Redis' reply or CacheUnavailable. Only a greeting may
+        use a connection that is not ready yet."""
+        if not self._is_ready and (self._driver is None or not is_greeting):
             raise self.build_error()
         if len(self._pending) >= PENDING_MAX:
             raise NoRoom(f"Redis {self.address} is behind: {PENDING_MAX} calls wait for an answer")
@@ -191,8 +186,6 @@ class Connection:
         self._is_watching = bool(self._pending) and not self._is_closed
         if not self._is_watching:
             return
-        if self._driver is not None and self._driver.has_received:
-            self._driver.has_received, self._silent_checks = False, 0
         self._silent_checks += 1
         if self._silent_checks >= CHECKS_PER_TIMEOUT + (self._grace_checks if self._is_ready else 0):
             self._is_watching = False
@@ -201,28 +194,41 @@ class Connection:
             self._loop.call_later(self._timeout_s / CHECKS_PER_TIMEOUT, self._watch)
 
     def _flush(self) -> None:
+        """Writes the queued commands. A connection that is closing drops them, and its end fails their calls."""
         if self._driver is not None and self._out:
-            self._driver.write(b"".join(self._out))
+            if not self._driver.transport.is_closing():
+                self._driver.transport.write(b"".join(self._out))
             self._out.clear()
 
-    async def _read(self, driver: Driver) -> None:
-        try:
-            await driver.read_replies(partial(self._answer, driver))
-        except Exception as error:
-            self.give_up(describe(error), is_refused=isinstance(error, InvalidResponse))
+    def _listen(self, driver: Driver) -> None:
+        if driver is self._driver:
+            driver.listen(partial(self._receive, driver), partial(self._end, driver))
 
-    def _answer(self, driver: Driver, reply: Any) -> None:
+    def _receive(self, driver: Driver, data: bytes) -> None:
+        """Answers the calls whose replies these bytes complete."""
+        if driver is self._driver:
+            self._silent_checks, now_s = 0, monotonic()
+            try:
+                driver.replies.feed(data)
+                while driver is self._driver and (reply := driver.replies.gets()) is not INCOMPLETE:
+                    self._answer(reply, now_s)
+            except Exception as error:
+                self._end(driver, error)
+
+    def _end(self, driver: Driver, error: Exception | None) -> None:
+        if driver is self._driver:
+            reason = describe(error) if error else "Connection closed by server"
+            self.give_up(reason, is_refused=isinstance(error, InvalidResponse))
+
+    def _answer(self, reply: Any, now_s: float) -> None:
         """Gives a reply to its caller, unless that has dropped its future."""
-        if driver is not self._driver:
-            return
-        self._silent_checks = 0
         if type(reply) is hiredis.PushNotification and self._is_published(reply):
             return
         if not self._pending:
             self.give_up(unasked(reply), is_refused=True)
             return
         future, called_s = self._pending.popleft()
-        if (now_s := monotonic()) - called_s >= SLOW_S:
+        if now_s - called_s >= SLOW_S:
             self._slow_s = now_s
         if not future.done():
             if isinstance(reply, RedisError):
@@ -245,8 +251,6 @@ class Connection:
         self._reason, self._is_refused = reason, is_refused
         self.losses += 1
         self._out.clear()
-        if self._reading is not None:
-            self._reading.cancel()
         outstanding, self._pending = self._pending, deque()
         for future, _ in outstanding:
             if not future.done():
@@ -303,11 +307,11 @@ class Connection:
         await driver.connect()
         self._lost.clear()
         self._driver, self._silent_checks = driver, 0
-        self._reading = asyncio.create_task(self._read(driver), name=f"redis {self.address}")
+        self._loop.call_soon(self._listen, driver)  # A refusal that has arrived then answers the first command.
         if self._target.database:
             await self._select(self._target.database)
         if self._on_ready is not None:
-            await self._on_ready(self._send)
+            await self._on_ready(partial(self.call, is_greeting=True))
         if self._driver is None:  # It was lost after the greeting's last reply.
             raise ConnectionLost(self._reason)
         self._is_ready = True
@@ -315,7 +319,7 @@ class Connection:
 
     async def _select(self, database: int) -> None:
         try:
-            await self._send(b"SELECT", database)
+            await self.call(b"SELECT", database, is_greeting=True)
         except CacheUnavailable as error:
             if "in cluster mode" not in str(error):  # `health.check_fit` refuses such a server, and says what to do.
                 raise

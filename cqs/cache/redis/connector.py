@@ -4,6 +4,7 @@ they come from this node's settings."""
 import random
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from operator import attrgetter
 from ssl import SSLContext
 
 import msgspec
@@ -110,39 +111,19 @@ class RedisConnector:
 class RedisCacheServer:
     """Implements `CacheServer` with two connections to Redis: one for scripts, and one for wake-ups."""
 
+    run_id = property(attrgetter("link.process"))
+    is_reached = property(attrgetter("link.is_reached"))
+    memory_ratio = property(attrgetter("link.memory_ratio"))
+    is_short = property(attrgetter("link.is_short"))
+    is_slow = property(attrgetter("link.is_slow"))
+    is_behind = property(attrgetter("link.is_behind"))
+    trouble = property(attrgetter("link.trouble"))
+
     def __init__(self, link: RedisServer, cache: RedisCache, wakeups: RedisWakeups) -> None:
         self.link = link
         self.cache = cache
         self.wakeups = wakeups
         link.on_replaced = wakeups.resubscribe
-
-    @property
-    def run_id(self) -> str:
-        return self.link.process
-
-    @property
-    def is_reached(self) -> bool:
-        return self.link.is_reached
-
-    @property
-    def memory_ratio(self) -> float:
-        return self.link.memory_ratio
-
-    @property
-    def is_short(self) -> bool:
-        return self.link.is_short
-
-    @property
-    def is_slow(self) -> bool:
-        return self.link.is_slow
-
-    @property
-    def is_behind(self) -> bool:
-        return self.link.is_behind
-
-    @property
-    def trouble(self) -> str:
-        return self.link.trouble
 
     async def start(self) -> None:
         await self.link.start()

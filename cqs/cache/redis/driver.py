@@ -7,7 +7,7 @@ They send nothing but AUTH by themselves, so they need no further permission. Th
 import asyncio
 import ssl
 from collections.abc import Callable, Sequence
-from typing import Any, NoReturn
+from typing import Any
 
 import hiredis
 from redis.asyncio import Connection, ConnectionPool, SSLConnection, UnixDomainSocketConnection
@@ -18,14 +18,17 @@ from cqs.cache.redis.replies import Unusable, explain_login, find_os_error, is_r
 from cqs.cache.redis.url import Address
 from cqs.util.resolver import RESOLVER
 
-_INCOMPLETE = object()
+INCOMPLETE = object()
+"""What `Driver.replies` gives while the next reply has not arrived whole."""
 
 
 class Driver(AbstractConnection):
     """Extends each kind of redis-py's connections."""
 
-    has_received = False
-    """Set whenever bytes arrive, even if they complete no reply. Its reader may clear it."""
+    transport: asyncio.Transport
+    """Writes without waiting, and never reconnects. It is set by `connect`."""
+    replies: hiredis.Reader
+    """Parses the bytes that it is fed into replies, error replies and pushes. It is set by `connect`."""
 
     async def connect(self) -> None:
         """Connects and logs in. Raises RedisError, or CacheUnavailable if the login is refused: the server's own words
@@ -41,23 +44,18 @@ class Driver(AbstractConnection):
                 words = explain_login(cause)
                 raise Unusable(words, words) from None
             raise
+        self.transport = self._writer.transport  # type: ignore[union-attr,assignment]
+        self.replies = hiredis.Reader(InvalidResponse, _Parser.parse_error, notEnoughData=INCOMPLETE)
 
-    def write(self, commands: bytes) -> None:
-        """Writes without waiting, and never reconnects. A lost connection drops the commands, and fails its reader."""
-        if self._writer is not None and not self._writer.is_closing():
-            self._writer.write(commands)
-
-    async def read_replies(self, on_reply: Callable[[Any], None]) -> NoReturn:
-        """Takes the socket over from redis-py's stream, and calls `on_reply` with each reply, error reply and push as
-        it arrives. Raises when the connection ends or `on_reply` raises."""
-        stream, replies = self._reader, _Replies(self, on_reply)
-        assert stream is not None and self._writer is not None
-        self._writer.transport.set_protocol(replies)
-        if early := stream._buffer:  # type: ignore[attr-defined]  # A server that refuses us says so unasked.
-            replies.data_received(bytes(early))
-        if self._writer.is_closing() or stream._eof:  # type: ignore[attr-defined]
-            replies.connection_lost(stream.exception())
-        raise await replies.ended
+    def listen(self, on_data: Callable[[bytes], None], on_end: Callable[[Exception | None], None]) -> None:
+        """Takes the socket over from redis-py's stream. Calls `on_data` with bytes as they arrive, and `on_end` when
+        the connection ends, perhaps twice."""
+        stream: Any = self._reader
+        self.transport.set_protocol(_Listener(on_data, on_end))
+        if stream._buffer:  # A server that refuses us says so unasked.
+            on_data(bytes(stream._buffer))
+        if self.transport.is_closing() or stream._eof:
+            on_end(stream.exception())
 
     def abort(self) -> None:
         """Drops what is not written yet. After `disconnect` alone, a stalled server would still get all of it, and run
@@ -66,26 +64,11 @@ class Driver(AbstractConnection):
             writer.transport.abort()
 
 
-class _Replies(asyncio.Protocol):
-    """Parses the bytes of a connection into replies. `ended` gets the error that ends the connection."""
+class _Listener(asyncio.Protocol):
+    """A protocol that consists of two callbacks."""
 
-    def __init__(self, driver: Driver, on_reply: Callable[[Any], None]) -> None:
-        self._driver, self._on_reply = driver, on_reply
-        self._reader = hiredis.Reader(InvalidResponse, _Parser.parse_error, notEnoughData=_INCOMPLETE)
-        self.ended: asyncio.Future[BaseException] = asyncio.get_running_loop().create_future()
-
-    def data_received(self, data: bytes) -> None:
-        self._driver.has_received = True
-        try:
-            self._reader.feed(data)
-            while not self.ended.done() and (reply := self._reader.gets()) is not _INCOMPLETE:
-                self._on_reply(reply)
-        except Exception as error:
-            self.connection_lost(error)
-
-    def connection_lost(self, exc: BaseException | None) -> None:
-        if not self.ended.done():
-            self.ended.set_result(exc or ConnectionError("Connection closed by server"))
+    def __init__(self, on_data: Callable[[bytes], None], on_end: Callable[[Exception | None], None]) -> None:
+        vars(self).update(data_received=on_data, connection_lost=on_end)
 
 
 class _Parser(DefaultParser):  # type: ignore[misc,valid-type]

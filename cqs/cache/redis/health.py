@@ -55,7 +55,7 @@ class Unfit(CacheUnavailable):
 def parse_info(info: Reply) -> dict[str, str]:
     """Returns the `name:value` lines of an INFO reply."""
     lines = cast(bytes, info).decode(errors="replace").splitlines()
-    return dict(line.split(":", 1) for line in lines if ":" in line)
+    return dict([line.split(":", 1) for line in lines if ":" in line])
 
 
 def require_field(fields: Mapping[str, str], name: str) -> str:

@@ -28,8 +28,7 @@ _ABSENT = ShardSummary(ShardState(Residency.ABSENT, 0), Counts())
 
 async def look(scripts: ShardScripts, shards: Sequence[Shard], capacity: int | None) -> list[ShardSummary]:
     """Returns the summaries of up to SURVEYED_MAX shards, from one script. Raises CacheUnavailable."""
-    reply = await scripts.run_on_server(_SURVEY, shards)
-    return [_decode_summary(cast("list[bytes | int]", words), capacity) for words in cast("list[object]", reply)]
+    return [_decode_summary(words, capacity) for words in await scripts.run_on_server(_SURVEY, shards)]
 
 
 def _decode_summary(words: list[bytes | int], capacity: int | None) -> ShardSummary:

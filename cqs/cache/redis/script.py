@@ -2,9 +2,7 @@
 
 from collections.abc import Sequence
 from hashlib import sha1
-from typing import Protocol
-
-from cqs.cache.redis.replies import Reply
+from typing import Any, Protocol
 
 
 class Script:
@@ -25,8 +23,8 @@ class ScriptRunner(Protocol):
         """Identifies the current incarnation of the server: new each time it starts; b"" = never connected. A shard of
         another incarnation is absent."""
 
-    async def run(self, script: Script, keys: Sequence[bytes], arguments: Sequence[bytes | str | int]) -> Reply:
-        """Runs one script as one atomic step. Raises CacheUnavailable."""
+    async def run(self, script: Script, keys: Sequence[bytes], arguments: Sequence[bytes | str | int]) -> Any:
+        """Runs one script as one atomic step, and returns its reply. Raises CacheUnavailable."""
 
     async def regained(self) -> bool:
         """Waits briefly for a new connection after ConnectionLost, and returns whether there is one. Raises

@@ -102,7 +102,7 @@ class RedisServer:
         self._breaker = breaker
         self._budget_bytes = self.content_bytes_max = budget_bytes
         self.sends_budget_bytes = max(BUDGET_BYTES_MIN, budget_bytes)
-        self._life, self._run_id = Incarnation(rng), b""
+        self._life, self.run_id = Incarnation(rng), b""
         self._used_bytes = self.memory_max = self._new_entries = 0
         self._look_s = look_s
         self._loops: list[asyncio.Task[None]] = []
@@ -110,10 +110,6 @@ class RedisServer:
         self._memory_ratio = 0.0
         self._slowness = SlownessWatch()
         self._losses, self._logged_trouble = 0, ""
-
-    @property
-    def run_id(self) -> bytes:
-        return self._run_id
 
     @property
     def is_reached(self) -> bool:
@@ -152,11 +148,11 @@ class RedisServer:
         await cancel_all(self._loops)
         await self.link.close()
 
-    async def run(self, script: Script, keys: Sequence[bytes], arguments: Sequence[bytes | str | int]) -> Reply:
+    async def run(self, script: Script, keys: Sequence[bytes], arguments: Sequence[bytes | str | int]) -> Any:
         if self._guest_index:
             keys = (*keys[:-1], self._guest_index)  # The last key of every script is the vesting index.
         breaker = self._breaker
-        if breaker.is_open and not breaker.may_call(_now_ms()):
+        if breaker.failures and not breaker.may_call(_now_ms()):
             raise CacheUnavailable(
                 f"Redis {self.address} failed a moment ago, so calls to it are paused: {self.link.reason}"
             )
@@ -184,9 +180,9 @@ class RedisServer:
         except BaseException:
             breaker.abandoned()
             raise
-        breaker.succeeded()
-        reply: Reply = counted[1]
-        return reply
+        if breaker.failures:
+            breaker.succeeded()
+        return counted[1]
 
     async def _run_unknown(self, script: Script, words: Sequence[bytes | str | int]) -> Reply:
         """Sends the text of a script that the server does not know, unless that is because it is another process."""
@@ -301,7 +297,7 @@ class RedisServer:
         if has_fallen := self._counter.has_fallen and process == self.process:
             self._life.forget_origin()
             await end_incarnation(send)
-        self._run_id, is_guest = await self._life.look(send, process, origin, installation, was_guest, is_swept)
+        self.run_id, is_guest = await self._life.look(send, process, origin, installation, was_guest, is_swept)
         if self.process not in ("", process):
             self.on_replaced()
         if process != self.process or has_fallen:

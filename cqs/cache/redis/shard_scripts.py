@@ -4,16 +4,14 @@ import asyncio
 from collections.abc import Callable, Coroutine, Iterator, Sequence
 from contextlib import contextmanager
 from functools import lru_cache
+from typing import Any
 
 from cqs.cache.redis import keys
-from cqs.cache.redis.replies import Reply
 from cqs.cache.redis.script import Script, ScriptRunner
 from cqs.cache.wakeups import Reservation
 from cqs.model.sharding.shard import Shard
 
-
-def _reserve_nothing(_: Shard, __: int) -> None:
-    return None
+_Call = Coroutine[object, object, Any]
 
 
 @lru_cache(maxsize=100_000)
@@ -31,65 +29,54 @@ class ShardScripts:
         self._keep = b"%d" % keep_ms
         self._now_ms = now_ms
         self.node = node
-        self.reserve: Callable[[Shard, int], Reservation | None] = _reserve_nothing
+        self.reserve: Callable[[Shard, int], Reservation | None] = lambda _shard, _count_max: None
 
-    def run(self, script: Script, shard: Shard, *words: bytes | str | int) -> Coroutine[object, object, Reply]:
-        """Runs the script on the shard. Raises CacheUnavailable."""
-        return self._run(script, shard, self.node, words)
+    def run(
+        self,
+        script: Script,
+        shard: Shard,
+        *words: bytes | str | int,
+        freed: int = 0,
+        held: list[Reservation] | None = None,
+    ) -> _Call:
+        """Runs the script on the shard. Raises CacheUnavailable.
 
-    def run_freeing(
-        self, script: Script, shard: Shard, count_max: int, *words: bytes | str | int
-    ) -> Coroutine[object, object, Reply]:
-        """Runs a script that makes up to `count_max` messages ready. For each, the caller must wake a sleeping receive
-        of this node, in the event loop iteration in which this returns. Other nodes are notified of the messages left
-        over."""
-        reserve = self.reserve(shard, count_max) if count_max else None
-        if reserve is None:
-            return self._run(script, shard, self.node, words)
-        return self._run_reserved(reserve, script, shard, words)
+        The script makes up to `freed` messages ready. For each, the caller must wake a sleeping receive of this node,
+        in the event loop iteration in which this returns. Other nodes are notified of the messages left over. A caller
+        that wakes receives only after the last of several calls gives each the same `held`, from `hold_reservations`.
+        """
+        reservation = self.reserve(shard, freed) if freed else None
+        caller = self.node if reservation is None else b"%b %d" % (self.node, reservation.count)
+        now = b"%d" % self._now_ms() if self._now_ms else b""
+        call = self._server.run(script, _keys_of(shard), (now, self._server.run_id, self._keep, caller, *words))
+        if reservation is None:
+            return call
+        if held is None:
+            return _release_after(call, reservation)
+        held.append(reservation)
+        return call
 
-    async def _run_reserved(
-        self, reserve: Reservation, script: Script, shard: Shard, words: tuple[bytes | str | int, ...]
-    ) -> Reply:
-        try:
-            return await self._run(script, shard, self._format_caller(reserve), words)
-        finally:
-            asyncio.get_running_loop().call_soon(reserve.release)
-
-    @contextmanager
-    def freeing(self, shard: Shard) -> Iterator[Callable[..., Coroutine[object, object, Reply]]]:
-        """Yields a function like `run_freeing`, for several calls on this shard. The caller wakes receives after the
-        last call. Until then no receive is reserved for two calls."""
-        reservations: list[Reservation] = []
-
-        def run(script: Script, count_max: int, *words: bytes | str | int) -> Coroutine[object, object, Reply]:
-            reserve = self.reserve(shard, count_max) if count_max else None
-            if reserve is None:
-                return self._run(script, shard, self.node, words)
-            reservations.append(reserve)
-            return self._run(script, shard, self._format_caller(reserve), words)
-
-        try:
-            yield run
-        finally:
-            for reserve in reservations:
-                asyncio.get_running_loop().call_soon(reserve.release)
-
-    def _format_caller(self, reserve: Reservation) -> bytes:
-        return b"%b %d" % (self.node, reserve.count)
-
-    def _run(
-        self, script: Script, shard: Shard, caller: bytes, words: tuple[bytes | str | int, ...]
-    ) -> Coroutine[object, object, Reply]:
-        return self._server.run(script, _keys_of(shard), (self._now(), self._server.run_id, self._keep, caller, *words))
-
-    def run_on_server(
-        self, script: Script, shards: Sequence[Shard], *words: bytes | int
-    ) -> Coroutine[object, object, Reply]:
+    def run_on_server(self, script: Script, shards: Sequence[Shard], *words: bytes | int) -> _Call:
         """Runs the script in one step on these shards, if any, and on the server's schedule of due shards (the vesting
         index). Raises CacheUnavailable."""
         all_keys = (*map(keys.state_key, shards), keys.VESTING)
-        return self._server.run(script, all_keys, (self._now(), self._server.run_id, self._keep, self.node, *words))
+        now = b"%d" % self._now_ms() if self._now_ms else b""
+        return self._server.run(script, all_keys, (now, self._server.run_id, self._keep, self.node, *words))
 
-    def _now(self) -> bytes:
-        return b"" if self._now_ms is None else b"%d" % self._now_ms()
+
+async def _release_after(call: _Call, reservation: Reservation) -> Any:
+    try:
+        return await call
+    finally:
+        asyncio.get_running_loop().call_soon(reservation.release)
+
+
+@contextmanager
+def hold_reservations() -> Iterator[list[Reservation]]:
+    """Keeps the reservations of several calls until the end, so that no receive is reserved for two of them."""
+    held: list[Reservation] = []
+    try:
+        yield held
+    finally:
+        for reservation in held:
+            asyncio.get_running_loop().call_soon(reservation.release)

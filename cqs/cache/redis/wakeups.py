@@ -9,7 +9,6 @@ from collections.abc import Awaitable, Callable
 import structlog
 
 from cqs.cache.redis import keys
-from cqs.cache.redis.replies import Reply
 from cqs.cache.redis.scripts import load
 from cqs.cache.redis.shard_scripts import ShardScripts
 from cqs.cache.redis.subscriber import NO_PUB_SUB, Subscriber
@@ -40,7 +39,7 @@ class RedisWakeups:
         self._ping_s = ping_s
         self._subscriber = Subscriber(address, rng, scripts.node, self._on_message)
         self._sleepers: ShardWaiters | None = None
-        self._calls: set[asyncio.Future[Reply]] = set()
+        self._calls: set[asyncio.Future[object]] = set()
         self._watch: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
@@ -79,7 +78,7 @@ class RedisWakeups:
         with contextlib.suppress(CacheUnavailable):
             self._start(self._subscriber.link.call(b"PUBLISH", keys.NEWS, b"ended %d" % queue_uid))
 
-    async def _send_wakeups(self, shard: Shard, count: int) -> Reply:
+    async def _send_wakeups(self, shard: Shard, count: int) -> object:
         """Passes wake-ups on to other nodes. States whether any receive sleeps here at the moment of sending: one that
         looks later registers this node again. One whose first look is in progress must repeat it:
 
@@ -95,12 +94,12 @@ class RedisWakeups:
             self._sleepers.wake_all(shard)
         return await self._scripts.run(_FORWARD, shard, count, int(is_waiting))
 
-    def _start(self, call: Awaitable[Reply]) -> None:
+    def _start(self, call: Awaitable[object]) -> None:
         task = asyncio.ensure_future(call)
         self._calls.add(task)
         task.add_done_callback(self._done)
 
-    def _done(self, task: asyncio.Future[Reply]) -> None:
+    def _done(self, task: asyncio.Future[object]) -> None:
         self._calls.discard(task)
         if not task.cancelled() and task.exception() is not None:
             _log.debug("ring_lost", reason=str(task.exception()))

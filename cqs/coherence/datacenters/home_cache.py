@@ -20,32 +20,36 @@ Not used where the store has one data centre; calls go straight to the cache the
 """
 
 from collections.abc import Sequence
+from functools import partial
+from typing import Any
 
 from cqs.cache.interface import (
-    Backlog,
     BackoffRule,
-    Counts,
     Entry,
-    KeyClaim,
     Outcome,
-    Page,
     QueueCache,
     Residency,
-    Revealed,
     ShardState,
-    ShardSummary,
     State,
     Taken,
     TakeRequest,
     Ticket,
 )
-from cqs.cache.overflow import Overflow
 from cqs.cluster.homes import Homes
 from cqs.errors import CacheUnavailable, OutcomeUnknown, ServiceUnavailable, StoreUnavailable
-from cqs.model.invocation import Invocation
-from cqs.model.message import Message
-from cqs.model.pool import Pool, Selection
+from cqs.model.pool import Pool
 from cqs.model.sharding.shard import Shard
+
+_ANSWERS_ELSEWHERE = {
+    "begin_top_up": None, "fill": False, "add_contents": 0, "forget_takes": None, "give_back": 0, "register_pop": False,
+    "reserve_keys": None,
+}  # fmt: skip
+"""The calls that do nothing on a shard whose home is elsewhere, and what they return then."""
+_UNCHECKED = {
+    "lock", "filter_removed", "reveal", "peek", "browse", "counts", "survey", "drop", "vesting", "vesting_wait_ms",
+    "next_vesting_ms", "configure", "record_sends", "list_backlogs", "scan_zones",
+}  # fmt: skip
+"""The calls that go to this data centre's cache wherever the home is."""
 
 
 class HomeCache:
@@ -55,6 +59,18 @@ class HomeCache:
     def __init__(self, cache: QueueCache, homes: Homes) -> None:
         self._cache = cache
         self._homes = homes
+
+    def __getattr__(self, name: str) -> Any:
+        if name in _UNCHECKED:
+            return getattr(self._cache, name)
+        if name in _ANSWERS_ELSEWHERE:
+            return partial(self._call_if_here, name)
+        raise AttributeError(name)
+
+    async def _call_if_here(self, name: str, shard: Shard, *arguments: object, **named: object) -> object:
+        if await self._is_here(shard):
+            return await getattr(self._cache, name)(shard, *arguments, **named)
+        return _ANSWERS_ELSEWHERE[name]
 
     async def state(self, shard: Shard) -> ShardState:
         if await self._may_be_filled(shard):
@@ -74,14 +90,6 @@ class HomeCache:
             await self._cache.begin_fill(shard, retention_ms, pool, is_partial) if await homes.is_here(shard) else None
         )
 
-    async def begin_top_up(self, shard: Shard) -> tuple[int, Overflow] | None:
-        return await self._cache.begin_top_up(shard) if await self._is_here(shard) else None
-
-    async def fill(
-        self, shard: Shard, epoch: int, entries: Sequence[Entry], *, is_last: bool, rest: Overflow | None = None
-    ) -> bool:
-        return await self._is_here(shard) and await self._cache.fill(shard, epoch, entries, is_last=is_last, rest=rest)
-
     async def put(self, shard: Shard, entries: Sequence[Entry], epoch: int | None = None, window: int = 0) -> Residency:
         if await self._may_be_filled(shard):
             return await self._cache.put(shard, entries, epoch, window)
@@ -95,20 +103,10 @@ class HomeCache:
     async def find_bodiless(self, shard: Shard, start: int, count: int) -> tuple[int, list[int]]:
         return await self._cache.find_bodiless(shard, start, count) if await self._is_here(shard) else (0, [])
 
-    async def add_contents(self, shard: Shard, epoch: int, messages: Sequence[Message]) -> int:
-        return await self._cache.add_contents(shard, epoch, messages) if await self._is_here(shard) else 0
-
     async def take(self, shard: Shard, request: TakeRequest) -> Taken:
         if await self._is_here(shard):
             return await self._cache.take(shard, request)
         return Taken(received=[], residency=Residency.ABSENT)
-
-    async def lock(self, shard: Shard, token: int, hold_ms: int) -> bool:
-        return await self._cache.lock(shard, token, hold_ms)
-
-    async def forget_takes(self, shard: Shard, invocations: Sequence[Invocation]) -> None:
-        if await self._is_here(shard):
-            await self._cache.forget_takes(shard, invocations)
 
     async def find_ready(self, shards: Sequence[Shard], request: TakeRequest) -> dict[Shard, bool]:
         here = dict.fromkeys([shard for shard in shards if await self._is_here(shard)])
@@ -139,12 +137,6 @@ class HomeCache:
             _refuse_fifo(shard)
         return await self._cache.fence(shard, tickets, hold_ms)
 
-    async def give_back(self, shard: Shard, tickets: Sequence[Ticket]) -> int:
-        return await self._cache.give_back(shard, tickets) if await self._is_here(shard) else 0
-
-    async def register_pop(self, shard: Shard, tickets: Sequence[Ticket]) -> bool:
-        return await self._is_here(shard) and await self._cache.register_pop(shard, tickets)
-
     async def remove(self, shard: Shard, addresses: Sequence[int]) -> int:
         if await self._may_be_filled(shard):
             return await self._cache.remove(shard, addresses)
@@ -156,68 +148,16 @@ class HomeCache:
             return await self._cache.lookup(shard, addresses)
         return [None] * len(addresses)
 
-    async def filter_removed(self, shard: Shard, addresses: Sequence[int]) -> list[int]:
-        return await self._cache.filter_removed(shard, addresses)
-
-    async def reveal(self, shard: Shard, retention_ms: int, limit: int, backoff: BackoffRule | None = None) -> Revealed:
-        return await self._cache.reveal(shard, retention_ms, limit, backoff)
-
     async def redelay(self, shard: Shard, delay_ms: int) -> None:
         await self._cache.redelay(shard, delay_ms)
         if not await self._is_here(shard):
             await self._mark_dirty(shard)
-
-    async def peek(self, shard: Shard, state: State, after: int | None, limit: int) -> Page:
-        return await self._cache.peek(shard, state, after, limit)
-
-    async def browse(self, shard: Shard, state: State, after: int | None, limit: int) -> Page:
-        return await self._cache.browse(shard, state, after, limit)
-
-    async def counts(self, shard: Shard) -> Counts:
-        return await self._cache.counts(shard)
-
-    async def survey(self, shards: Sequence[Shard]) -> list[ShardSummary | None]:
-        """Returns the shards as this data centre's cache has them; their homes are not checked."""
-        return await self._cache.survey(shards)
-
-    async def drop(self, shard: Shard, *, keeps_pops: bool = False) -> None:
-        await self._cache.drop(shard, keeps_pops=keeps_pops)
-
-    async def vesting(self, limit: int) -> list[Shard]:
-        return await self._cache.vesting(limit)
-
-    async def vesting_wait_ms(self) -> int | None:
-        return await self._cache.vesting_wait_ms()
-
-    async def next_vesting_ms(self) -> int | None:
-        return await self._cache.next_vesting_ms()
-
-    async def configure(self, shard: Shard, pool: Pool | None) -> bool:
-        return await self._cache.configure(shard, pool)
-
-    async def reserve_keys(self, shard: Shard, claims: Sequence[KeyClaim]) -> list[int] | None:
-        return await self._cache.reserve_keys(shard, claims) if await self._is_here(shard) else None
-
-    async def record_sends(
-        self, shard: Shard, keyed: Sequence[bytes], is_write: bool, is_everywhere: bool = False
-    ) -> list[bytes]:
-        return await self._cache.record_sends(shard, keyed, is_write, is_everywhere)
 
     async def postpone(self, shard: Shard, ticket: Ticket, until_ms: int, is_counted: bool = True) -> Outcome:
         if await self._is_here(shard):
             return await self._cache.postpone(shard, ticket, until_ms, is_counted)
         await self._mark_dirty(shard)
         raise CacheUnavailable("Another data centre serves this queue.")
-
-    async def list_backlogs(
-        self, shard: Shard, selection: Selection, after: str | None, limit: int, is_zone: bool
-    ) -> list[Backlog]:
-        return await self._cache.list_backlogs(shard, selection, after, limit, is_zone)
-
-    async def scan_zones(
-        self, shard: Shard, selection: Selection, states: Sequence[State], after: bytes, limit: int
-    ) -> list[bytes]:
-        return await self._cache.scan_zones(shard, selection, states, after, limit)
 
     async def _is_here(self, shard: Shard) -> bool:
         try:

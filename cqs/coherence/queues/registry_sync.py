@@ -134,7 +134,8 @@ class RegistrySync(Mechanism):
         missed."""
         now_s, read_s = self.clock.monotonic_s(), self._read_s.get(key, self._synced_s)
         is_leased = self._alive_from_s <= read_s and now_s < self._alive_until_s and now_s - read_s < SYNC_MS / 1_000
-        return not is_leased or key in self._unread or self.cluster.is_server_list_expired
+        router = self.cluster.router
+        return not is_leased or key in self._unread or (router is not None and now_s >= router.leased_until_s)
 
     def may_be_retired(self, queue: Queue) -> bool:
         """Returns whether a write to this generation needs `check_not_purged`. The registry may have caught up since

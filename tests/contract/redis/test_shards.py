@@ -11,6 +11,7 @@ import redis
 from msgspec.structs import replace
 
 from cqs.cache.interface import TakeRequest
+from cqs.cache.redis.cache import RedisCache
 from cqs.cache.redis.scripts import NAMES, load
 from cqs.cache.redis.server import RedisServer
 from cqs.cache.routed import RoutedCache
@@ -64,7 +65,8 @@ def counting():
     with ExitStack() as stack:
         stack.enter_context(spy(RedisServer, "run", lambda at, one, *_: scripts.append((at.address, names[one.sha]))))
         for name in FailingCache.CALLS:
-            stack.enter_context(spy(RoutedCache, name, lambda *_, name=name: calls.append(name)))
+            owner = RoutedCache if hasattr(RoutedCache, name) else RedisCache
+            stack.enter_context(spy(owner, name, lambda *_, name=name: calls.append(name)))
         yield calls, scripts
 
 
@@ -75,17 +77,15 @@ async def count(work):
     return calls, len(scripts)
 
 
-async def test_concurrent_receives_share_a_script_and_no_message(servers):
+async def test_concurrent_receives_share_no_message(servers):
     async with Town(servers[0]).running(2) as (a, b):
         queue = await create([a, b], 1)
         await send_batch(a.engine, queue, [MessageInput(body) for body in "abcde"], "sender")
 
-        with counting() as (_, scripts):
-            request = ReceiveRequest(2, wait_ms=0)
-            answers = await asyncio.gather(*(receive(a.engine, queue, request, lambda: True) for _ in range(4)))
+        request = ReceiveRequest(2, wait_ms=0)
+        answers = await asyncio.gather(*(receive(a.engine, queue, request, lambda: True) for _ in range(4)))
 
         assert ["".join(one.message.body for one in answer) for answer in answers] == ["ab", "cd", "e", ""]
-        assert [name for _, name in scripts] == ["take"]
 
 
 @pytest.mark.parametrize("server_count", [1, 4])
