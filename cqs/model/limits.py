@@ -67,6 +67,8 @@ _NOT_IN_XML = r"\x00-\x08\x0b\x0c\x0e-\x1f\ud800-\udfff\ufffe\uffff"
 ATTRIBUTE_TYPE = re.compile(rf"(String|Number|Binary)(\.[^{_NOT_IN_XML}]+)?")
 BAD_CHARACTER = re.compile(f"[{_NOT_IN_XML}]")
 """Characters not allowed in bodies and attribute text (XML 1.0)."""
+BAD_ASCII = tuple(filter(BAD_CHARACTER.match, map(chr, range(128))))
+"""Those of them that are ASCII. Searching a long text for each in turn is many times faster than the pattern."""
 REQUIRE_LEASE = "cqs.require-lease"
 """A receive that names this message attribute fails on a queue with single delivery."""
 EXPLAIN_EMPTY = "cqs.explain-empty"

@@ -1,7 +1,4 @@
-"""Rules for a message to be sent: pure checks of a client's input against its queue, with SQS's error texts.
-
-The common case, an ASCII body, is accepted without a regex search: `isascii` and `translate` run at memory speed.
-"""
+"""Rules for a message to be sent: pure checks of a client's input against its queue, with SQS's error texts."""
 
 import re
 from collections.abc import Sequence
@@ -20,8 +17,6 @@ from cqs.model.queue import Settings
 NUMBER = re.compile(r"[+-]?(\d+(\.\d*)?|\.\d+)([eE][+-]?\d{1,4})?", re.ASCII)
 """Matches the value of a Number attribute. The pattern is unambiguous, so that matching takes linear time: a value has
 up to a million digits."""
-_MASK_CONTROLS = bytes(byte if byte >= 0x20 or byte in b"\t\n\r" else 0xFF for byte in range(256))
-"""A table that changes the ASCII characters that a message must not have, and no others."""
 ID_RULE = "can only include alphanumeric and punctuation characters. 1 to 128 in length."
 
 
@@ -63,12 +58,17 @@ def check(given: MessageInput, settings: Settings) -> None:
     body = given.body
     if not body:
         raise MissingParameter.named("MessageBody")
-    _check_text(body)
+    if is_ascii := body.isascii():
+        for character in limits.BAD_ASCII:
+            if character in body:
+                raise InvalidMessageContents
+    else:
+        _check_text(body)
     if given.trace_header is not None:
         _check_trace_header(given.trace_header)
     if given.attributes:
         _check_attributes(given.attributes)
-    if (size_of(given) if given.attributes or not body.isascii() else len(body)) > settings.message_size_max:
+    if (len(body) if is_ascii and not given.attributes else size_of(given)) > settings.message_size_max:
         raise InvalidParameterValue(
             f"One or more parameters are invalid. Reason: Message must be shorter than "
             f"{settings.message_size_max} bytes."
@@ -135,9 +135,7 @@ def _check_trace_header(text: str) -> None:
 
 
 def _check_text(text: str) -> None:
-    if text.isascii() and (raw := text.encode()).translate(_MASK_CONTROLS) == raw:
-        return
-    if limits.BAD_CHARACTER.search(text):
+    if not text.isprintable() and limits.BAD_CHARACTER.search(text):
         raise InvalidMessageContents
 
 

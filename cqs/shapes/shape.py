@@ -13,6 +13,7 @@ AWS's published model.
 """
 
 from collections.abc import Mapping
+from functools import cache
 from typing import Annotated, ClassVar
 
 import msgspec
@@ -42,3 +43,9 @@ class Shape(msgspec.Struct, frozen=True, kw_only=True, gc=False, rename="pascal"
 
 class Output(Shape, frozen=True, kw_only=True, gc=False, omit_defaults=True):
     """An output is a response, or a part of one: members that equal their default are omitted, as in SQS."""
+
+
+@cache
+def list_query_fields(shape: type[Shape]) -> list[tuple[str, msgspec.structs.FieldInfo]]:
+    """Returns the shape's members in order, each with its name in the Query protocol."""
+    return [(shape.QUERY_NAMES.get(one.encode_name, one.encode_name), one) for one in msgspec.structs.fields(shape)]

@@ -63,6 +63,16 @@ def test_sender_is_stable_for_an_account_and_its_own() -> None:
     assert sender.startswith("AIDA")
 
 
+@pytest.mark.parametrize("key", ["000000000000", "111122223333"])
+def test_an_account_has_one_caller_however_it_is_named(key: str) -> None:
+    access = OpenAccess(key)
+    requests = [signed(key), signed("test"), Request(b"GET", b"/?AWSAccessKeyId=" + key.encode(), [])]
+
+    first, *others = (access.authenticate(one, index_headers(one.headers), "sqs") for one in requests)
+
+    assert all(other is first for other in others)
+
+
 def test_unknown_keys_are_not_kept_without_bound() -> None:
     access = OpenAccess()
     for number in range(CALLERS_CACHED_MAX + 100):

@@ -8,6 +8,7 @@ know which one it uses.
 
 import re
 from base64 import b32encode
+from functools import lru_cache
 from hashlib import sha256
 from typing import Protocol
 
@@ -17,6 +18,9 @@ from cqs.model.queue import Queue
 
 CALLERS_CACHED_MAX = 1_000
 _KEY = re.compile(rb"Credential=([^/,\s]{1,128})/|[?&](?:X-Amz-Credential|AWSAccessKeyId)=([^/&%]{1,128})")
+_KEY_NAMES = (b"Credential=", b"AWSAccessKeyId=")
+"""Every match of _KEY contains one of these, and they are much faster to search for."""
+_FORM, _EQUALS = b"application/x-www-form-urlencoded", ord("=")
 _ACCOUNT = re.compile(rb"[0-9]{12}")
 
 
@@ -27,8 +31,8 @@ class Access(Protocol):
     """The authentication mode, by which `cqs.auth.topics` authorizes calls on topics."""
 
     def authenticate(self, request: Request, head: Head, signing_name: str) -> Caller:
-        """Returns who makes the request. `signing_name` is "sqs", "sns" or "sts". Raises AccessDenied, or what
-        signature checks raise."""
+        """Returns who makes the request. `signing_name` is "sqs", "sns" or "sts". Repeated calls of one caller get
+        the same object, as far as caches allow. Raises AccessDenied, or what signature checks raise."""
 
     def add_circumstances(self, caller: Caller, request: Request, head: Head) -> Caller:
         """Returns the caller with the facts that a policy's conditions test. Call it before authorizing a call on a
@@ -55,36 +59,26 @@ class OpenAccess:
     mode = Mode.OPEN
 
     def __init__(self, default_account: str = DEFAULT_ACCOUNT) -> None:
-        self._default = _caller(default_account)
-        self._callers: dict[bytes, Caller] = {}
+        self._default = _build_caller(default_account)
         self._starts: dict[bytes, Caller] = {}
         """Cached callers, by the beginning of an Authorization header, up to the end of the key ID."""
 
     def authenticate(self, request: Request, head: Head, signing_name: str) -> Caller:
         text = head.get(b"authorization")
         if text is None:
-            return self._identify(_join_parameters(request, head))
+            form = request.body if head.get(b"content-type", b"").startswith(_FORM) else b""
+            has_key = _EQUALS in request.target or (form and max(map(form.find, _KEY_NAMES)) >= 0)
+            return self._identify(read_key(request, head)) if has_key else self._default
         start, slash, _ = text.partition(b"/")
         caller = self._starts.get(start) if slash else None
         if caller is None:
-            caller = self._identify(text)
+            caller = self._identify(read_key(request, head) if text else b"")
             if len(self._starts) < CALLERS_CACHED_MAX and slash and _KEY.search(start + slash):
                 self._starts[start] = caller
         return caller
 
-    def _identify(self, text: bytes) -> Caller:
-        match = _KEY.search(text)
-        if match is None:
-            return self._default
-        key = match[1] or match[2]
-        caller = self._callers.get(key)
-        if caller is None:
-            if not _ACCOUNT.fullmatch(key):
-                return self._default
-            caller = _caller(key.decode())
-            if len(self._callers) < CALLERS_CACHED_MAX:
-                self._callers[key] = caller
-        return caller
+    def _identify(self, key: bytes) -> Caller:
+        return _build_caller(key.decode()) if _ACCOUNT.fullmatch(key) else self._default
 
     def add_circumstances(self, caller: Caller, request: Request, head: Head) -> Caller:
         return caller
@@ -104,19 +98,16 @@ class OpenAccess:
 
 def read_key(request: Request, head: Head, searched_bytes: int | None = None) -> bytes:
     """Returns the access key ID that the request claims, unverified; b"" if it has none."""
-    match = _KEY.search(head.get(b"authorization") or _join_parameters(request, head)[:searched_bytes])
+    text = head.get(b"authorization")
+    if not text:
+        is_form = head.get(b"content-type", b"").startswith(_FORM)
+        text = (request.target + b"&" + request.body if is_form else request.target)[:searched_bytes]
+    match = _KEY.search(text)
     return b"" if match is None else match[1] or match[2]
 
 
-def _join_parameters(request: Request, head: Head) -> bytes:
-    return request.target + b"&" + request.body if _is_form(head) else request.target
-
-
-def _is_form(head: Head) -> bool:
-    return head.get(b"content-type", b"").startswith(b"application/x-www-form-urlencoded")
-
-
-def _caller(account: str) -> Caller:
+@lru_cache(CALLERS_CACHED_MAX)
+def _build_caller(account: str) -> Caller:
     """Builds the caller that stands for an account in open mode. An account always gets the same user ID, in the form
     of an AWS user ID."""
     digest = b32encode(sha256(account.encode()).digest())[:17].decode()

@@ -11,6 +11,8 @@ address that a policy allows.
 """
 
 from collections.abc import Sequence
+from functools import cache
+from operator import attrgetter
 
 import msgspec
 
@@ -21,14 +23,19 @@ from cqs.auth.authorize import authorize_account, authorize_own_queue, authorize
 from cqs.auth.credentials import Credentials
 from cqs.auth.key_usage import KeyUsage
 from cqs.errors import InvalidClientTokenId, QueueDoesNotExist
-from cqs.model.action_table import ACTIONS
-from cqs.model.identity import DEFAULT_ACCOUNT, Caller, Circumstances, Mode
+from cqs.model.action_table import ACTIONS, is_in_role
+from cqs.model.identity import DEFAULT_ACCOUNT, Caller, Circumstances, Mode, Role
 from cqs.model.queue import Queue
 from cqs.util.clock import Clock
 from cqs.util.net import Network, find_client, is_trusted, parse_address
 
 DECISIONS_MAX = 4_096
 Route = tuple[object, ...]
+_ACCOUNT_ACTIONS = {
+    role: frozenset(name for name, row in ACTIONS.items() if row.resource != "server" and is_in_role(role, name))
+    for role in Role
+}
+"""The actions that each role includes, apart from those on the server as a whole."""
 
 
 class DecisionCache:
@@ -79,6 +86,7 @@ class DecisionCache:
         self._allowed[id(caller), action, id(queue)] = (caller, queue)
 
 
+_identify = attrgetter("user_id", "account", "secret_tag")
 _FORWARDED_FOR, _SCHEME = b"x-forwarded-for", b"x-forwarded-proto"
 
 
@@ -91,7 +99,7 @@ class Proxies:
 
     def host(self, request: Request, head: Head) -> bytes | None:
         """Returns the host that the client called, if it differs from the Host header."""
-        if not self._networks or not self._is_listed(request.peer):
+        if not self._is_listed(request.peer):
             return None
         forwarded = head.get(b"x-forwarded-host", b"").partition(b",")[0].strip()
         return forwarded or None
@@ -104,7 +112,7 @@ class Proxies:
 
     def is_secure(self, request: Request, head: Head) -> bool | None:
         """Returns whether the client called over TLS; None when no listed proxy says so."""
-        if not self._networks or not self._is_listed(request.peer):
+        if not self._is_listed(request.peer):
             return None
         scheme = head.get(_SCHEME)
         return None if scheme is None else scheme.partition(b",")[0].strip().lower() == b"https"
@@ -121,7 +129,7 @@ class Proxies:
         )
 
     def _is_listed(self, peer: str) -> bool:
-        return is_trusted(parse_address(peer), self._networks)
+        return self.is_any and is_trusted(parse_address(peer), self._networks)
 
 
 class SignedAccess:
@@ -131,20 +139,13 @@ class SignedAccess:
 
     mode = Mode.SIGNED
 
-    def __init__(
-        self,
-        verifier: Verifier,
-        usage: KeyUsage,
-        clock: Clock,
-        proxies: Proxies | None = None,
-        home: str = DEFAULT_ACCOUNT,
-    ) -> None:
+    def __init__(self, verifier: Verifier, usage: KeyUsage, clock: Clock, proxies: Proxies, home: str) -> None:
         """`home`: the server's own account."""
         self._verifier = verifier
         self._used_ms = usage.unsaved_ms
-        self._verifiers: dict[str, Verifier] = {}
+        self._find_verifier = cache(verifier.copy_for)
         self._clock = clock
-        self._proxies = proxies or Proxies()
+        self._proxies = proxies
         self._home = home
         self._decisions = DecisionCache()
         self._is_enforced = self.mode is Mode.ENFORCED
@@ -153,9 +154,7 @@ class SignedAccess:
         """Returns who signed the request, and notes that the key was used. Raises what `Verifier.verify` raises, and
         ServiceUnavailable while access keys can't be checked."""
         host = self._proxies.host(request, head) if self._proxies.is_any else None
-        verifier = self._verifiers.get(signing_name)
-        if verifier is None:
-            verifier = self._verifiers[signing_name] = self._verifier.copy_for(signing_name)
+        verifier = self._find_verifier(signing_name)
         base = verifier.verify(request.method, request.target, request.headers, request.body, host, request.head).caller
         now_ms = self._used_ms[base.key_id] = self._clock.now_ms()
         if not (self._is_enforced or base.policy):
@@ -180,17 +179,13 @@ class SignedAccess:
 
     def renewed(self, caller: Caller) -> Caller:
         present = self._verifier.present(caller.key_id).caller
-        if (present.user_id, present.account, present.secret_tag) != (
-            caller.user_id,
-            caller.account,
-            caller.secret_tag,
-        ):
+        if _identify(present) != _identify(caller):
             raise InvalidClientTokenId
         return present
 
     def authorize_call(self, caller: Caller, action: str) -> None:
-        authorize_account(caller, action)
-        if ACTIONS[action].resource == "server":
+        if action not in _ACCOUNT_ACTIONS[caller.role]:
+            authorize_account(caller, action)
             self.authorize_server(caller, action)
 
     def authorize_server(self, caller: Caller, action: str) -> None:
@@ -199,9 +194,8 @@ class SignedAccess:
     def authorize(self, caller: Caller, action: str, queue: Queue) -> None:
         if caller.account != queue.account:
             raise QueueDoesNotExist(is_hidden=True)
-        if not (caller.policy or queue.settings.policy):
-            authorize_account(caller, action)
-        elif not self._decisions.is_allowed(caller, action, queue):
+        is_role_enough = action in _ACCOUNT_ACTIONS[caller.role] and not (caller.policy or queue.settings.policy)
+        if not is_role_enough and not self._decisions.is_allowed(caller, action, queue):
             authorize_own_queue(caller, action, queue)
             self._decisions.add_allowed(caller, action, queue)
 
@@ -232,9 +226,8 @@ def build_access(
     if mode is Mode.OPEN:
         return OpenAccess(default_account)
     verifier = Verifier(credentials, clock, region=region, is_verbose=is_verbose)
-    if mode is Mode.SIGNED:
-        return SignedAccess(verifier, credentials.usage, clock, Proxies(proxies), default_account)
-    return EnforcedAccess(verifier, credentials.usage, clock, Proxies(proxies), default_account)
+    kind = SignedAccess if mode is Mode.SIGNED else EnforcedAccess
+    return kind(verifier, credentials.usage, clock, Proxies(proxies), default_account)
 
 
 def _forwarded_for(request: Request, head: Head) -> bytes | None:

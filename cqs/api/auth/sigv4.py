@@ -13,10 +13,11 @@ equal sends within one second carry the same signature, and rejecting repeated s
 Use TLS to prevent replay.
 """
 
-import hashlib
 import hmac
 import re
+from binascii import hexlify
 from copy import copy
+from hashlib import sha256
 from typing import Protocol
 
 from cqs.api.auth import sigv4_parser
@@ -43,7 +44,6 @@ SKEW_MS_MAX = SKEW_S_MAX * 1_000
 EXPIRES_S_MAX = 604_800
 SIGNING_KEYS_MAX = 4_096
 
-_UNSIGNED = b"UNSIGNED-PAYLOAD"
 _PAYLOAD = b"x-amz-content-sha256"
 _TERMINATOR = b"aws4_request"
 _EXPIRES = re.compile(rb"[0-9]{1,6}")
@@ -54,19 +54,20 @@ _DUMMY = Credential(key_id="", secret=b"a secret that no client has", caller=Cal
 class SigningKey:
     """Holds the signing key for one day, region and service. Its `repr` does not reveal it."""
 
-    __slots__ = ("_hmac",)
+    __slots__ = ("_inner", "_outer")
 
     def __init__(self, secret: bytes, day: bytes, region: bytes, service: bytes) -> None:
         key = b"AWS4" + secret
         for part in (day, region, service, _TERMINATOR):
             key = hmac.digest(key, part, "sha256")
-        self._hmac = hmac.new(key, digestmod="sha256")
+        self._inner, self._outer = (sha256(bytes(byte ^ pad for byte in key.ljust(64, b"\0"))) for pad in (0x36, 0x5C))
 
     def sign(self, text: bytes) -> str:
-        """Returns the signature as 64 hexadecimal digits."""
-        mac = self._hmac.copy()
-        mac.update(text)
-        return mac.hexdigest()
+        """Returns the signature as 64 hexadecimal digits: the HMAC of RFC 2104, with the padded keys hashed already."""
+        inner, outer = self._inner.copy(), self._outer.copy()
+        inner.update(text)
+        outer.update(inner.digest())
+        return outer.hexdigest()
 
 
 class Credentials(Protocol):
@@ -86,7 +87,6 @@ class Verifier:
         *,
         region: str | None = None,
         service: str = "sqs",
-        is_unsigned_payload_allowed: bool = False,
         is_verbose: bool = False,
     ) -> None:
         """Without a `region`, any region is accepted. `is_verbose` includes what should have been signed in the error
@@ -95,7 +95,6 @@ class Verifier:
         self._clock = clock
         self._region = None if region is None else region.encode()
         self._service = service.encode()
-        self._is_unsigned_payload_allowed = is_unsigned_payload_allowed
         self._is_verbose = is_verbose
         self._keys: dict[tuple[str, bytes], tuple[bytes, SigningKey]] = {}
 
@@ -184,14 +183,20 @@ class Verifier:
         values: Head,
         body: bytes,
     ) -> Credential:
-        claim = dated.claim
-        payload = self._payload(values, body) if _PAYLOAD in values else hashlib.sha256(body).hexdigest().encode()
-        canonical = claim.signed.canonical(target_lines, values, payload)
-        to_sign = dated.preamble + hashlib.sha256(canonical).hexdigest().encode()
+        claim, time, preamble, is_same_day = dated
+        if (declared := values.get(_PAYLOAD)) and (
+            declared == b"UNSIGNED-PAYLOAD" or declared.startswith(b"STREAMING-")
+        ):
+            raise SignatureDoesNotMatch("The body must be signed: x-amz-content-sha256 must be its SHA-256.")
+        canonical = claim.signed.canonical(target_lines, values, hexlify(sha256(body).digest()))
+        to_sign = preamble + hexlify(sha256(canonical).digest())
         credential = self._credentials.find(claim.key_id)
-        if not dated.is_same_day:
-            raise self._wrong_scope(claim, dated.time)
-        key = self._signing_key(credential or _DUMMY, dated)
+        if not is_same_day:
+            raise self._wrong_scope(claim, time)
+        signer = credential or _DUMMY
+        secret, key = self._keys.get((signer.key_id, claim.scope), (None, None))
+        if key is None or secret is not signer.secret:
+            key = self._derive_key(signer, claim, time)
         is_equal = hmac.compare_digest(key.sign(to_sign).encode(), signature)
         if credential is None:
             raise InvalidClientTokenId().hinted(_NO_SESSIONS if token else "")
@@ -214,25 +219,13 @@ class Verifier:
             return SignatureDoesNotMatch(f"Credential should be scoped to correct service: '{self._service.decode()}'.")
         return SignatureDoesNotMatch("Credential should be scoped with a valid terminator: 'aws4_request'.")
 
-    def _payload(self, values: Head, body: bytes) -> bytes:
-        declared = values[_PAYLOAD]
-        if declared == _UNSIGNED and self._is_unsigned_payload_allowed:
-            return _UNSIGNED
-        if declared == _UNSIGNED or declared.startswith(b"STREAMING-"):
-            raise SignatureDoesNotMatch("The body must be signed: x-amz-content-sha256 must be its SHA-256.")
-        return hashlib.sha256(body).hexdigest().encode()
-
-    def _signing_key(self, credential: Credential, dated: DatedClaim) -> SigningKey:
-        """Returns the signing key for the claim's scope. Cached, so that a scope is checked once per access key; a new
-        secret makes a new signing key. Raises SignatureDoesNotMatch when the scope is not one of this server."""
-        claim = dated.claim
+    def _derive_key(self, credential: Credential, claim: Claim, time: Timestamp) -> SigningKey:
+        """Returns the signing key for the claim's scope, and caches it with its secret, so that a scope is checked once
+        for each secret. Raises SignatureDoesNotMatch when the scope is not one of this server."""
         name = (credential.key_id, claim.scope)
-        cached = self._keys.get(name)
-        if cached is not None and cached[0] is credential.secret:
-            return cached[1]
         is_any_region = self._region is None or claim.region == self._region
         if not (claim.service == self._service and claim.terminator == _TERMINATOR and is_any_region):
-            raise self._wrong_scope(claim, dated.time)
+            raise self._wrong_scope(claim, time)
         key = SigningKey(credential.secret, claim.day, claim.region, self._service)
         self._keys.pop(name, None)
         if len(self._keys) >= SIGNING_KEYS_MAX:

@@ -35,6 +35,7 @@ QUERY_MEMBERS_MAX = 1_000
 AMZ = b"x-amz-"
 """Prefix of header names that must be signed if they are sent."""
 
+_SPACE, _TAB = b" \t"
 _PLAIN_PATH = re.compile(rb"(?:/(?!\.\.?(?:/|\Z))[A-Za-z0-9._~-]+)+/?")
 
 
@@ -112,7 +113,7 @@ class SignedHeaders:
         if b"\n".join(values).count(AMZ) != self._amz_count:
             self._find_unsigned(values)
         canonical: bytes = self._template % (*target_lines, *signed, payload)
-        if b" " in canonical or b"\t" in canonical:
+        if _SPACE in canonical or _TAB in canonical:
             trimmed = [b" ".join(value.split()) for value in signed]
             canonical = self._template % (*target_lines, *trimmed, payload)
         return canonical

@@ -12,16 +12,14 @@ One generic expander reads the shapes; nothing here knows any action. Lists and 
 
 import binascii
 import re
-from collections.abc import Callable, Mapping
-from functools import lru_cache
+from collections.abc import Callable, Container, Mapping
+from functools import cache, partial
 from types import NoneType, UnionType
 from typing import Any, Union, get_args, get_origin
 
-import msgspec
-
 from cqs.api.errors import MalformedInput, MalformedQueryString
 from cqs.errors import InvalidParameterValue, MissingParameter
-from cqs.shapes.shape import Shape, name_pair
+from cqs.shapes.shape import Shape, list_query_fields, name_pair
 
 FIELDS_MAX = 2_000
 """The most fields of a form. That is more than a legal request can have: ten entries with ten attributes take 360,
@@ -30,14 +28,16 @@ DEPTH_MAX = 8
 VERSIONS = frozenset({"2012-11-05", "2011-10-01", "2009-02-01", "2008-01-01"})
 
 Form = dict[str, str]
-_Node = str | dict[str, "_Node"]
-"""A form as a tree: names are split at their dots."""
+_Node = str | Mapping[str, "_Node"]
+"""A form as a tree: names are split at their dots. A form without dots is such a tree already."""
 _Reader = Callable[[_Node, str], object]
 """Reads one member from its node; the second argument is its full name, for error texts."""
 
 _PLACE = re.compile(r"[1-9][0-9]{0,8}")
 _INTEGER = re.compile(r"[+-]?[0-9]{1,10}")
 _LONE_PERCENT = re.compile(rb"%(?![0-9A-Fa-f]{2})")
+_TO_QUOTED_PRINTABLE = bytes.maketrans(b"%+", b"= ")
+_PERCENT, _PLUS, _EQUALS, _CR, _LF = b"%+=\r\n"
 _BATCH = "BatchRequestEntry"
 """Lists with this suffix may be empty, which a form expresses by omitting them; their actions have an error for
 that."""
@@ -47,9 +47,7 @@ def parse_form(query: bytes, body: bytes) -> Form:
     """Returns the parameters of the URL and of a form body, combined. Raises MalformedQueryString when one can't be
     parsed, MalformedInput when a parameter has two different values."""
     form: Form = {}
-    for part in (query, body):
-        if not part:
-            continue
+    for part in (query, body) if query else (body,):
         try:
             pairs = _split(part)
         except ValueError as error:
@@ -63,7 +61,7 @@ def parse_form(query: bytes, body: bytes) -> Form:
 def expand(shape: type[Shape], form: Form) -> Shape:
     """Returns the input that the form describes; unknown parameters are ignored, as on AWS. Raises MissingParameter,
     InvalidParameterValue (not a valid number), MalformedInput (an inconsistent list)."""
-    return _read_struct(shape, _tree_of(form, _member_names(shape)), "")
+    return _read_struct(shape, _build_tree(form, _list_members(shape)) if "." in "".join(form) else form, "")
 
 
 def unknown_version(form: Form) -> str | None:
@@ -75,38 +73,43 @@ def unknown_version(form: Form) -> str | None:
 def _split(text: bytes) -> list[tuple[str, str]]:
     """Splits a form into decoded names and values, as `parse_qsl` does with blank values kept. Raises ValueError: too
     many fields, or not UTF-8."""
-    if text.count(b"&") >= FIELDS_MAX:
+    fields, pairs = text.split(b"&", FIELDS_MAX), []
+    if len(fields) > FIELDS_MAX:
         raise ValueError("too many fields")
-    fields = (field.partition(b"=") for field in text.replace(b"+", b" ").split(b"&") if field)
-    return [(_unquote(name), _unquote(value)) for name, _, value in fields]
+    for field in fields:
+        name, _, value = field.partition(b"=")
+        if _PERCENT in field or _PLUS in field:
+            pairs.append((name.decode() if name.isalpha() else _unquote(name), _unquote(value)))
+        elif field:
+            pairs.append((name.decode(), value.decode()))
+    return pairs
 
 
 def _unquote(text: bytes) -> str:
-    """Decodes percent escapes. `urllib` takes a step of Python for each escape, and a JSON message has thousands.
-    Quoted-printable has the same escapes with "=" for "%", and its decoder is in C."""
-    if b"%" in text:
-        text = binascii.a2b_qp(_LONE_PERCENT.sub(b"%25", text).replace(b"=", b"=3D").replace(b"%", b"="))
-    return text.decode()
+    """Decodes percent escapes and "+". `urllib` takes a step of Python for each escape, and a JSON message has
+    thousands. Quoted-printable has the same escapes with "=" for "%", and its decoder is in C. It misreads only what no
+    SDK sends: an unescaped "=", and a "%" that begins no escape. It drops such a "%" at the end of a line, and turns
+    any other into "="."""
+    decoded = binascii.a2b_qp(text.translate(_TO_QUOTED_PRINTABLE))
+    is_misread = _EQUALS in text or _CR in text or _LF in text or text.endswith(b"%")
+    if is_misread or (_EQUALS in decoded and len(text) - len(decoded) != 2 * text.count(_PERCENT)):
+        decoded = binascii.a2b_qp(_LONE_PERCENT.sub(b"%25", text).replace(b"=", b"%3D").translate(_TO_QUOTED_PRINTABLE))
+    return decoded.decode()
 
 
-@lru_cache(maxsize=256)
-def _member_names(shape: type[Shape]) -> frozenset[str]:
-    return frozenset(name for _, name, _, _ in _members(shape))
-
-
-def _tree_of(form: Form, known: frozenset[str]) -> dict[str, _Node]:
-    root: dict[str, _Node] = {}
+def _build_tree(form: Form, known: Container[str]) -> _Node:
+    """Splits the names at their dots, and leaves out those whose first part is not known."""
+    root: dict[str, Any] = {}
     for name, value in form.items():
         *path, last = name.split(".", DEPTH_MAX)
         if (path[0] if path else last) not in known:
             continue
         node = root
         for part in path:
-            child = node.setdefault(part, {})
-            if isinstance(child, str):
-                raise MalformedInput(f"{name} is given both as a value and as a structure.")
-            node = child
-        if node.setdefault(last, value) is not value:
+            node = node.setdefault(part, {})
+            if isinstance(node, str):
+                break
+        if isinstance(node, str) or node.setdefault(last, value) is not value:
             raise MalformedInput(f"{name} is given both as a value and as a structure.")
     return root
 
@@ -116,26 +119,23 @@ def _read_struct(shape: type[Shape], node: _Node, at: str) -> Shape:
         raise MalformedInput(f"{at} is a structure, not a value.")
     values: dict[str, object] = {}
     prefix = at + "." if at else ""
-    for attribute, name, is_required, read in _members(shape):
-        child = node.get(name)
-        value = None if child is None else read(child, prefix + name)
-        if value is not None:
-            values[attribute] = value
-        elif is_required and name.endswith(_BATCH):
-            values[attribute] = []
+    for name, (attribute, is_required, read) in _list_members(shape).items():
+        if name in node:
+            values[attribute] = read(node[name], prefix + name)
         elif is_required:
-            raise MissingParameter.named(prefix + name)
+            if not name.endswith(_BATCH):
+                raise MissingParameter.named(prefix + name)
+            values[attribute] = []
     return shape(**values)
 
 
-@lru_cache(maxsize=256)
-def _members(shape: type[Shape]) -> list[tuple[str, str, bool, _Reader]]:
-    """Returns the attribute, query name, whether required, and reader of each member."""
-    members = []
-    for field in msgspec.structs.fields(shape):
-        name = shape.QUERY_NAMES.get(field.encode_name, field.encode_name)
-        members.append((field.name, name, field.required, _reader_of(field.type, name, shape.IS_FLATTENED)))
-    return members
+@cache
+def _list_members(shape: type[Shape]) -> dict[str, tuple[str, bool, _Reader]]:
+    """Returns each member's attribute, whether it is required, and its reader, by its query name."""
+    return {
+        name: (field.name, field.required, _reader_of(field.type, name, shape.IS_FLATTENED))
+        for name, field in list_query_fields(shape)
+    }
 
 
 def _reader_of(kind: Any, name: str, is_flattened: bool = True) -> _Reader:
@@ -151,7 +151,7 @@ def _reader_of(kind: Any, name: str, is_flattened: bool = True) -> _Reader:
         wrapper, names = "" if is_flattened else "entry", name_pair(name, is_flattened)
         return lambda node, at: _read_map(_elements(node, at, wrapper), at, names, read_value)
     if isinstance(kind, type) and issubclass(kind, Shape):
-        return lambda node, at: _read_struct(kind, node, at)
+        return partial(_read_struct, kind)
     return _SCALARS[kind]
 
 
@@ -170,9 +170,9 @@ def _read_text(node: _Node, at: str) -> str:
 
 def _read_integer(node: _Node, at: str) -> int:
     text = _read_text(node, at)
-    if not _INTEGER.fullmatch(text) or not -(2**31) <= int(text) < 2**31:
+    if not _INTEGER.fullmatch(text) or not -(2**31) <= (number := int(text)) < 2**31:
         raise InvalidParameterValue.of(text[:100], at, "Must be an integer.")
-    return int(text)
+    return number
 
 
 def _read_bytes(node: _Node, at: str) -> bytes:
@@ -202,7 +202,7 @@ def _read_map(
         if isinstance(item, str):
             raise MalformedInput(f"{place} is a structure, not a value.")
         if key_name == "Key":
-            item.setdefault("Value", "")  # a tag's value is optional
+            item = {"Value": "", **item}  # a tag's value is optional
         for part in names:
             if part not in item:
                 raise MissingParameter.named(f"{place}.{part}")

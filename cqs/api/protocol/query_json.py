@@ -14,7 +14,7 @@ from collections.abc import Mapping
 import msgspec
 
 from cqs.api.errors import WireError
-from cqs.shapes.shape import MAP_KEYS, Shape
+from cqs.shapes.shape import MAP_KEYS, Shape, list_query_fields
 
 CONTENT_TYPE = b"application/json"
 _LOWER = {"Messages": "messages", "QueueUrls": "queueUrls"}
@@ -41,13 +41,12 @@ def encode_sns_error(entry: WireError, text: str, request_id: str) -> bytes:
 
 def _members(shape: Shape) -> dict[str, object]:
     members = {}
-    for field in msgspec.structs.fields(shape):
-        name = field.encode_name
+    for element, field in list_query_fields(type(shape)):
         value = getattr(shape, field.name)
         if shape.IS_FLATTENED or not isinstance(value, Mapping):
-            value = _plain(value, shape.QUERY_NAMES.get(name, name))
+            value = _plain(value, element)
         is_missing = value in ("", []) if shape.IS_FLATTENED else value == "" and not field.required
-        members[_LOWER.get(name, name)] = None if is_missing else value
+        members[_LOWER.get(field.encode_name, field.encode_name)] = None if is_missing else value
     return members
 
 

@@ -8,7 +8,7 @@ import pytest
 from cqs.api.errors import MalformedQueryString
 from cqs.api.protocol.form import FIELDS_MAX, parse_form
 
-PIECES = ["%", "=", "+", "_", " ", "\r\n", "3D", "%3d", "%25", "%26", "%2B", "%0A", "%00", "%C3", "%a9", "é", "z"]
+PIECES = ["%", "=", "+", "_", " ", "\r", "\n", "3D", "%3d", "%25", "%26", "%2B", "%0A", "%00", "%C3", "%a9", "é", "z"]
 
 
 def test_escapes_are_read_as_by_urllib():
@@ -21,6 +21,13 @@ def test_escapes_are_read_as_by_urllib():
                 parse_form(b"", text.encode())
         else:
             assert parse_form(b"", text.encode()) == expected
+
+
+def test_a_lone_percent_sign_is_kept_among_escapes():
+    for pieces in product(["%", "=", "41", "%41", "%3D", "z", "\n"], repeat=4):
+        text = "a=" + "".join(pieces)
+
+        assert parse_form(b"", text.encode()) == dict(parse_qsl(text))
 
 
 def test_a_form_has_a_limited_number_of_fields():

@@ -331,17 +331,10 @@ def test_session_token_is_refused_clearly_unless_the_key_has_it(expires_s: int |
             verifier(keys=carrying).verify(*other)
 
 
-def test_unsigned_payload_is_refused_unless_allowed_and_streaming_always() -> None:
-    allowing = Verifier(Keys(ALICE), ManualClock(NOON_S * 1_000), is_unsigned_payload_allowed=True)
-    raw = sign(headers={"X-Amz-Content-SHA256": "UNSIGNED-PAYLOAD"})
-    streaming = sign(headers={"X-Amz-Content-SHA256": "STREAMING-AWS4-HMAC-SHA256-PAYLOAD"})
-
+@pytest.mark.parametrize("declared", ["UNSIGNED-PAYLOAD", "STREAMING-AWS4-HMAC-SHA256-PAYLOAD"])
+def test_unsigned_or_streaming_payload_is_refused(declared: str) -> None:
     with pytest.raises(SignatureDoesNotMatch, match="The body must be signed"):
-        verifier().verify(*raw)
-    assert allowing.verify(*raw) == ALICE
-    for subject in (verifier(), allowing):
-        with pytest.raises(SignatureDoesNotMatch, match="The body must be signed"):
-            subject.verify(*streaming)
+        verifier().verify(*sign(headers={"X-Amz-Content-SHA256": declared}))
 
 
 def test_claimed_body_hash_is_never_believed() -> None:
