@@ -1,4 +1,4 @@
-"""Runs the `cqs` of the current directory under cProfile, for `benchmarks.instructions --python-calls`:
+"""Runs the `cqs` of the current directory under cProfile, for the benchmarks that count Python calls:
 
     python benchmarks/call_counter.py FOLDER serve ...
 

@@ -142,7 +142,7 @@ class Clients:
     def _exchange(self, requests: Sequence[bytes]) -> list[bytes]:
         links = self._links[: len(requests)]
         self._write(links, requests)
-        return [_read_answer(link) for link in links]
+        return [read_answer(link) for link in links]
 
     def _write(self, links: Sequence[socket.socket], requests: Sequence[bytes]) -> None:
         self._server.send_signal(signal.SIGSTOP)
@@ -165,7 +165,7 @@ class WaitingClients(Clients):
             ready, _, _ = select.select(list(self._pollers), [], [], _TIMEOUT_S)
             assert ready, "no receive was answered"
             for link in ready:
-                if messages := json.loads(_read_answer(link)).get("Messages"):
+                if messages := json.loads(read_answer(link)).get("Messages"):
                     held[link] = messages
                 else:
                     self._poll([link])
@@ -189,7 +189,7 @@ def _build_sns_request(action: str, **parameters: str) -> bytes:
     return f"POST / HTTP/1.1\r\n{lines}\r\n".encode() + body
 
 
-def _read_answer(link: socket.socket) -> bytes:
+def read_answer(link: socket.socket) -> bytes:
     with http.client.HTTPResponse(link) as response:
         response.begin()
         body = response.read()
@@ -238,7 +238,7 @@ class CallCounter(Callgrind):
 
 def count(source: Path, counter: Callgrind, workload: str, batch: int, flags: Sequence[str]) -> dict[str, int]:
     """The count for one message by stage, of the code in `source`."""
-    with _serve(source, counter, flags) as (server, port), ExitStack() as stack:
+    with serve(source, counter, flags) as (server, port), ExitStack() as stack:
 
         def connect(count: int) -> list[socket.socket]:
             return [
@@ -251,7 +251,7 @@ def count(source: Path, counter: Callgrind, workload: str, batch: int, flags: Se
             clients.begin_polls(connect(POLLERS))
         for stage in STAGES * _WARM_UP_ROUNDS:  # Python specializes code that has run a few times.
             getattr(clients, stage)()
-        _wait_until_idle(server)
+        wait_until_idle(server)
         counter.end_slice(server, 0)
         for number, stage in enumerate(STAGES * SLICES, 1):
             for _ in range(rounds):
@@ -263,11 +263,12 @@ def count(source: Path, counter: Callgrind, workload: str, batch: int, flags: Se
 
 
 @contextmanager
-def _serve(source: Path, counter: Callgrind, flags: Sequence[str]) -> Iterator[tuple[subprocess.Popen[bytes], int]]:
+def serve(source: Path, counter: Callgrind, flags: Sequence[str]) -> Iterator[tuple[subprocess.Popen[bytes], int]]:
+    """Runs the server of `source` under the counter, and yields its process and port once it is ready."""
     port, log = free_port(), counter.folder / "log"
-    serve = ["serve", f"--port={port}", f"--data-dir={counter.folder}/data", *flags]
+    arguments = ["serve", f"--port={port}", f"--data-dir={counter.folder}/data", *flags]
     with log.open("wb") as output:
-        server = subprocess.Popen([*counter.build_command(), *serve], cwd=source, stdout=output, stderr=output)
+        server = subprocess.Popen([*counter.build_command(), *arguments], cwd=source, stdout=output, stderr=output)
     try:
         deadline_s = time.monotonic() + _TIMEOUT_S
         while not _is_ready(port):
@@ -293,7 +294,7 @@ def _is_ready(port: int) -> bool:
     return is_answering(f"http://127.0.0.1:{port}/ready?loaded")
 
 
-def _wait_until_idle(server: subprocess.Popen[bytes]) -> None:
+def wait_until_idle(server: subprocess.Popen[bytes]) -> None:
     """After its start, a server compiles the console's pages."""
     before_s = 0.0
     for _ in range(_TIMEOUT_S):

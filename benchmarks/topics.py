@@ -11,22 +11,18 @@ Needs go; the cluster also java, mvn and redis-server.
 
 import json
 import sys
-import time
 from collections.abc import Mapping, Sequence
 from statistics import median
-from typing import NamedTuple
 from urllib.parse import urlencode
-from urllib.request import Request, urlopen
-from xml.etree import ElementTree
 
 from benchmarks import downloads, network, table
 from benchmarks.generator import LoadFailed, Window, drive
 from benchmarks.peers import PEERS
+from benchmarks.resources import Queue, call, create_queues, create_topic, subscribe
 from benchmarks.running import Running, running, stop_on_signals
 
 _PRODUCERS, _OFFERED_PER_MINUTE, _BYTES, _LISTENERS, _CONNECTIONS = 16, 3_400, 5_000, 20, 4
 _SERVERS = "cqs,cqs-redis-cassandra,goaws,moto"
-_VERSIONS = {"sqs": "2012-11-05", "sns": "2010-03-31"}
 _BODY = "BODY"
 """Stands for the load generator's text in a message."""
 _MATCHING = {
@@ -41,40 +37,8 @@ _MATCHING = {
 """By a filter's scope, the parameters of a publish that only the first subscription matches."""
 
 
-class Queue(NamedTuple):
-    url: str
-    arn: str
-
-
-def _call(server: Running, service: str, action: str, wanted: str, parameters: Mapping[str, str]) -> str:
-    """Returns the text of the response's element `wanted`. moto finds the service in the Authorization header."""
-    form = urlencode({"Action": action, "Version": _VERSIONS[service], **parameters}).encode()
-    scope = f"Credential=test/20260101/us-east-1/{service}/aws4_request, SignedHeaders=host, Signature=0"
-    with urlopen(Request(server.endpoint, form, {"Authorization": f"AWS4-HMAC-SHA256 {scope}"}), timeout=60) as answer:
-        return ElementTree.fromstring(answer.read()).findtext(f".//{{*}}{wanted}", "")
-
-
 def _read_attribute(server: Running, url: str, name: str) -> str:
-    return _call(server, "sqs", "GetQueueAttributes", "Value", {"QueueUrl": url, "AttributeName.1": name})
-
-
-def _create_topic(server: Running) -> str:
-    return _call(server, "sns", "CreateTopic", "TopicArn", {"Name": f"topic-{time.time_ns()}"})
-
-
-def _create_queues(server: Running, topic: str, count: int) -> list[Queue]:
-    arns = [f"{topic.replace(':sns:', ':sqs:')}-{number}" for number in range(count)]
-    return [
-        Queue(_call(server, "sqs", "CreateQueue", "QueueUrl", {"QueueName": arn.rpartition(":")[2]}), arn)
-        for arn in arns
-    ]
-
-
-def _subscribe(server: Running, topic: str, queue: Queue, **attributes: str) -> None:
-    parameters = {"TopicArn": topic, "Protocol": "sqs", "Endpoint": queue.arn}
-    for number, (name, value) in enumerate(attributes.items(), 1):
-        parameters |= {f"Attributes.entry.{number}.key": name, f"Attributes.entry.{number}.value": value}
-    _call(server, "sns", "Subscribe", "SubscriptionArn", parameters)
+    return call(server.endpoint, "sqs", "GetQueueAttributes", "Value", {"QueueUrl": url, "AttributeName.1": name})
 
 
 def _publish(server: Running, parameters: Mapping[str, str], listeners: Sequence[Queue], *flags: str) -> Window:
@@ -88,10 +52,10 @@ def _publish(server: Running, parameters: Mapping[str, str], listeners: Sequence
 
 def measure_fan_out(server: Running, seconds: float, warm_up_s: float, drain_s: float, *, is_raw: bool) -> table.Row:
     """Uses a new topic and new queues. Raises LoadFailed."""
-    topic = _create_topic(server)
-    queues = _create_queues(server, topic, _LISTENERS)
+    topic = create_topic(server.endpoint)
+    queues = create_queues(server.endpoint, topic, _LISTENERS)
     for queue in queues:
-        _subscribe(server, topic, queue, RawMessageDelivery=json.dumps(is_raw))
+        subscribe(server.endpoint, topic, queue, RawMessageDelivery=json.dumps(is_raw))
     window = _publish(
         *(server, {"TopicArn": topic, "Message": _BODY}, queues),
         *("-mode=rate", f"-rate={_PRODUCERS * _OFFERED_PER_MINUTE / 60}", f"-size={_BYTES}"),
@@ -115,12 +79,14 @@ def measure_fan_out(server: Running, seconds: float, warm_up_s: float, drain_s: 
 
 def measure_filters(server: Running, scope: str, subscriptions: int, seconds: float, rounds: int) -> table.Row:
     """Raises LoadFailed, also unless the matching queue got every message and its neighbour none."""
-    alone, among = _create_topic(server), _create_topic(server)
-    queues = _create_queues(server, among, subscriptions)
+    alone, among = create_topic(server.endpoint), create_topic(server.endpoint)
+    queues = create_queues(server.endpoint, among, subscriptions)
     for topic, subscribed in ((alone, queues[:1]), (among, queues)):
         for number, queue in enumerate(subscribed):
             policy = json.dumps({"customer": [f"c{number}"]})
-            _subscribe(server, topic, queue, FilterPolicyScope=scope, FilterPolicy=policy, RawMessageDelivery="true")
+            subscribe(
+                server.endpoint, topic, queue, FilterPolicyScope=scope, FilterPolicy=policy, RawMessageDelivery="true"
+            )
     costs: dict[str, list[float]] = {alone: [], among: []}
     flags, published = ("-mode=send", f"-duration={seconds}s", f"-warmup={seconds / 3:.2f}s"), 0
     for topic in (alone, among) * rounds:

@@ -1,6 +1,9 @@
 package main
 
-import "fmt"
+import (
+	"bytes"
+	"fmt"
+)
 
 // load is shared by all clients of a run.
 type load struct {
@@ -47,7 +50,7 @@ func (b *batchOut) ask(l *load, c *client, q *queue, count int, now int64) {
 	b.first, b.count, b.at = l.ledger.reserve(count), count, now
 	c.kind = sending
 	if l.topic != nil {
-		c.out = l.topic.publish(c.out, l.ledger, b.first, now)
+		c.out = l.topic.publish(c.out, q, l.ledger, b.first, now)
 		return
 	}
 	l.wire.producer = c.index
@@ -91,6 +94,12 @@ func (h *hand) askForMore(l *load, c *client, q *queue, countMax int) {
 	h.queue, c.kind = q, receiving
 	c.patience = int64(l.waitSeconds) * 1e9
 	c.out = l.wire.receive(c.out, q, countMax, l.waitSeconds)
+}
+
+// askToExtend changes the visibility of the only message. Its handle is copied, since the response will overwrite it.
+func (h *hand) askToExtend(l *load, c *client) {
+	c.kind, h.handles[0] = extending, bytes.Clone(h.handles[0])
+	c.out = l.wire.extend(c.out, h.queue, h.handles[0])
 }
 
 func (h *hand) askToDelete(l *load, c *client) {

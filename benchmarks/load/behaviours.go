@@ -115,17 +115,20 @@ func (d *drainer) failed(*client) { d.hand.drop() }
 // cycler sends messages, receives as many, and deletes them, so that the queue keeps its length.
 type cycler struct {
 	*load
-	queues ring
-	queue  *queue
-	owed   int
-	out    batchOut
-	hand   hand
+	queues      ring
+	queue       *queue
+	owed        int
+	isExtending bool // whether it changes each message's visibility before the delete
+	out         batchOut
+	hand        hand
 }
 
 func (y *cycler) next(c *client, now int64) verdict {
 	switch {
 	case y.isOver(now):
 		return leave
+	case len(y.hand.handles) > 0 && y.isExtending && c.kind == receiving:
+		y.hand.askToExtend(y.load, c)
 	case len(y.hand.handles) > 0:
 		y.hand.askToDelete(y.load, c)
 	case y.owed > 0:
@@ -145,6 +148,8 @@ func (y *cycler) answered(c *client, body []byte, now int64) (int, error) {
 		count, err := y.out.answered(y.load, body)
 		y.owed += count
 		return count, err
+	case extending:
+		return 1, nil
 	case deleting:
 		return y.hand.deleted(y.load, body)
 	}
@@ -159,6 +164,27 @@ func (y *cycler) failed(c *client) {
 		y.owed = 0
 	}
 }
+
+// prober receives from queues that stay empty, as fast as it gets responses. A message is an error.
+type prober struct {
+	*load
+	queues ring
+	hand   hand
+}
+
+func (p *prober) next(c *client, _ int64) verdict {
+	if p.isStopping {
+		return leave
+	}
+	p.hand.askForMore(p.load, c, p.queues.next(), p.batch)
+	return ask
+}
+
+func (p *prober) answered(_ *client, body []byte, now int64) (int, error) {
+	return p.hand.received(p.load, body, now)
+}
+
+func (p *prober) failed(*client) {}
 
 // poller long-polls queues that stay empty.
 type poller struct {

@@ -8,9 +8,11 @@
 //	rate      -clients send -rate messages per second (open loop); -receivers receive and delete
 //	fill      sends -backlog messages as fast as possible; use with -keep
 //	endure    sends -messages with -backlog of them waiting, and retries as an SDK does; prints an event for each percent
+//	empty     clients receive from queues that stay empty
 //	idle      only the -pollers
 //
-// With -publish, a send is an SNS Publish of one message, and each queue of -listeners owes a copy of it.
+// With -publish, a send is an SNS Publish of one message, and each queue of -listeners owes a copy of it. With
+// -topics, each listener has a topic of its own instead, and gets only that topic's messages.
 package main
 
 import (
@@ -32,7 +34,9 @@ type options struct {
 	clients, receivers, batch, size, queues int
 	fifoGroups, wait, pollers, pollWait     int
 	verify, visibility, setupClients        int
-	shards                                  int
+	shards, groups                          int
+	tags                                    map[string]string
+	isExtending                             bool
 	otherPorts                              []int
 	backlog, messages                       uint64
 	rate                                    float64
@@ -40,12 +44,12 @@ type options struct {
 	processing, pause                       time.Duration
 	isSigning, isKeeping, hasSDKHead        bool
 	accessKey, secretKey, region            string
-	publish, listeners                      string
+	publish, listeners, topics              string
 	seed                                    int64
 }
 
 func parseOptions(arguments []string) (*options, map[string]string, error) {
-	o := &options{}
+	o := &options{tags: map[string]string{}}
 	f := flag.NewFlagSet("load", flag.ContinueOnError)
 	f.StringVar(&o.endpoint, "endpoint", "http://127.0.0.1:9324", "the server, on this machine")
 	f.Func("other-port", "of another node at that address; the nodes share each queue's clients (repeatable)", func(text string) error {
@@ -54,17 +58,24 @@ func parseOptions(arguments []string) (*options, map[string]string, error) {
 		return err
 	})
 	f.IntVar(&o.shards, "shards", 0, "CQS: queues have this many shards, and each client is a producer of its own")
+	f.Func("tag", "of the queues, as key=value (repeatable)", func(text string) error {
+		key, value, _ := strings.Cut(text, "=")
+		o.tags[key] = value
+		return nil
+	})
 	f.StringVar(&o.protocol, "protocol", "json", "json or query")
-	f.StringVar(&o.mode, "mode", "mixed", "send, receive, mixed, rate, fill, endure or idle")
+	f.StringVar(&o.mode, "mode", "mixed", "send, receive, mixed, rate, fill, endure, empty or idle")
 	f.StringVar(&o.prefix, "prefix", "bench", "queue names begin with this")
 	f.StringVar(&o.publish, "publish", "", "the parameters of a Publish as a form, with {} for the body")
 	f.StringVar(&o.listeners, "listeners", "", "with -publish: the URLs of the subscribed queues, with commas")
+	f.StringVar(&o.topics, "topics", "", "with -publish: the ARN of each listener's own topic, with commas")
 	f.IntVar(&o.clients, "clients", 64, "connections with load")
 	f.IntVar(&o.receivers, "receivers", 4, "rate: connections that receive and delete")
 	f.IntVar(&o.batch, "batch", 1, "messages per call, 1 to 10")
 	f.IntVar(&o.size, "size", 1024, "size of a message's body, bytes")
 	f.IntVar(&o.queues, "queues", 1, "queues, all with traffic")
 	f.IntVar(&o.fifoGroups, "fifo-groups", 0, "FIFO queues with this many groups; 0 = standard queues")
+	f.IntVar(&o.groups, "groups", 0, "standard queues: messages have this many groups")
 	f.IntVar(&o.wait, "wait", 0, "WaitTimeSeconds of receives, except the pollers'")
 	f.IntVar(&o.pollers, "pollers", 0, "connections that long-poll an empty queue all the time")
 	f.IntVar(&o.pollWait, "poll-wait", 20, "WaitTimeSeconds of the pollers")
@@ -81,6 +92,7 @@ func parseOptions(arguments []string) (*options, map[string]string, error) {
 	f.DurationVar(&o.pause, "pause", 0, "rate, receive: how long a receiver waits after an empty receive")
 	f.DurationVar(&o.timeout, "timeout", 30*time.Second, "timeout of a call, which then counts as an error")
 	f.BoolVar(&o.isSigning, "sign", false, "sign each request (SigV4); otherwise the header has an invalid signature")
+	f.BoolVar(&o.isExtending, "extend", false, "mixed: change each message's visibility before its delete")
 	f.BoolVar(&o.isKeeping, "keep", false, "do not delete the queues at the end")
 	f.BoolVar(&o.hasSDKHead, "sdk-headers", false, "send all headers that boto3 sends")
 	f.StringVar(&o.accessKey, "access-key", "test", "access key id")
@@ -110,8 +122,18 @@ func (o *options) check() error {
 		return errors.New("-shards is at least 1, and needs the protocol json and no -publish")
 	case (o.publish == "") != (o.listeners == ""):
 		return errors.New("-publish and -listeners go together")
-	case o.publish != "" && (o.mode != "send" && o.mode != "rate" || o.isSigning || !strings.Contains(o.publish, "{}")):
-		return errors.New("-publish needs a {}, the mode send or rate, and no -sign")
+	case o.publish != "" && (o.isSigning || !strings.Contains(o.publish, "{}")):
+		return errors.New("-publish needs a {} and no -sign")
+	case o.publish != "" && o.mode != "send" && o.mode != "rate" && (o.mode != "mixed" || o.topics == "" || o.batch > 1):
+		return errors.New("-publish needs the mode send or rate, or the mode mixed with -topics and no -batch")
+	case o.topics != "" && (o.listeners == "" || strings.Count(o.topics, ",") != strings.Count(o.listeners, ",")):
+		return errors.New("-topics has one topic for each of -listeners")
+	case len(o.tags) > 0 && (o.protocol != "json" || o.publish != ""):
+		return errors.New("-tag needs the protocol json and no -publish")
+	case o.groups < 0 || o.groups > 0 && o.fifoGroups > 0:
+		return errors.New("-groups is at least 1, and needs standard queues")
+	case o.isExtending && (o.mode != "mixed" || o.batch > 1):
+		return errors.New("-extend needs the mode mixed and no -batch")
 	case o.mode == "rate" && o.rate <= 0:
 		return errors.New("-rate is more than 0")
 	case (o.mode == "endure") != (o.messages > 0):

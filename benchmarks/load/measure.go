@@ -65,7 +65,11 @@ func (s *session) workers() ([]*client, error) {
 	case "receive":
 		return s.team(s.clients, s.drainer(func() bool { return true })), nil
 	case "mixed":
-		return s.team(s.clients, func(queues ring) behaviour { return &cycler{load: &s.load, queues: queues} }), nil
+		return s.team(s.clients, func(queues ring) behaviour {
+			return &cycler{load: &s.load, queues: queues, isExtending: s.isExtending}
+		}), nil
+	case "empty":
+		return s.team(s.clients, func(queues ring) behaviour { return &prober{load: &s.load, queues: queues} }), nil
 	case "rate":
 		schedule := &pace{at: clock(), every: int64(math.Round(1e9 * float64(s.messagesPerSend()) / s.rate))}
 		left := s.clients

@@ -78,7 +78,10 @@ func newSession(o *options, events *json.Encoder) (*session, error) {
 	r.nodes, r.isRetrying = 1+len(o.otherPorts), o.mode == "endure"
 	ledger := newLedger(o.size, o.verify, o.seed+time.Now().UnixNano())
 	w := &wire{isQuery: o.protocol == "query", host: target.Host, fifoGroups: uint64(o.fifoGroups), run: string(ledger.run[:])}
-	w.shards = o.shards
+	w.shards, w.groups, w.tags = o.shards, uint64(o.groups), o.tags
+	if o.shards > 0 {
+		w.tags["cqs:shards"] = strconv.Itoa(o.shards)
+	}
 	if o.hasSDKHead {
 		w.extraHead = sdkHead
 	}

@@ -115,6 +115,29 @@ func TestMixedLoadGetsBackWhatItSent(t *testing.T) {
 	}
 }
 
+func TestEachMessageIsExtendedOnce(t *testing.T) {
+	result, _ := play(t, &standIn{}, "-mode", "mixed", "-extend")
+	extended, deleted := int(result.Calls["extend"].Calls), int(result.Calls["delete"].Calls)
+	if result.Errors != 0 || result.Waiting != 0 || extended == 0 || max(extended-deleted, deleted-extended) > 3 {
+		t.Errorf("%+v", result)
+	}
+}
+
+func TestEmptyModeCountsReceivesAndRefusesAMessage(t *testing.T) {
+	if result, _ := play(t, &standIn{}, "-mode", "empty"); result.EmptyReceives == 0 || result.Errors != 0 {
+		t.Errorf("%+v", result)
+	}
+	server := &standIn{spoil: func(_ int, action, answer string) (int, string) {
+		if action == "ReceiveMessage" {
+			return 200, `{"Messages":[{"Body":"x","MD5OfBody":"x","ReceiptHandle":"h"}]}`
+		}
+		return 200, answer
+	}}
+	if result, _ := play(t, server, "-mode", "empty"); result.Errors == 0 {
+		t.Errorf("%+v", result)
+	}
+}
+
 func TestReceiveModeEndsWithTheBacklog(t *testing.T) {
 	result, _ := play(t, &standIn{}, "-mode", "receive", "-backlog", "500", "-duration", "20s", "-warmup", "0s")
 	if result.Waiting != 0 || result.Calls["delete"].Messages != 500 || result.Seconds > 5 {

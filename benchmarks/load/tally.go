@@ -7,13 +7,14 @@ const (
 	sending kind = iota
 	receiving
 	deleting
+	extending
 	polling // a receive of an idle long poller: only load, in no figure
 	creating
 	dropping
 	kinds
 )
 
-var kindNames = [kinds]string{"send", "receive", "delete", "poll", "create_queue", "delete_queue"}
+var kindNames = [kinds]string{"send", "receive", "delete", "extend", "poll", "create_queue", "delete_queue"}
 
 // tally has the counts of the window.
 type tally struct {

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"fmt"
+	"net/url"
 	"strings"
 )
 
@@ -14,18 +15,25 @@ type topic struct {
 
 // useTopic takes the place of createQueues. The caller has made the topic and its queues, so they are kept.
 func (s *session) useTopic() {
-	for i, url := range strings.Split(s.listeners, ",") {
+	for i, address := range strings.Split(s.listeners, ",") {
 		s.all = append(s.all, &queue{place: uint64(i)})
-		s.all[i].setURL(url)
+		s.all[i].setURL(address)
+	}
+	s.ledger.copies, s.isKeeping = uint64(len(s.all)), true
+	if s.topics != "" {
+		for i, arn := range strings.Split(s.topics, ",") {
+			s.all[i].place, s.all[i].topic = 0, "&TopicArn="+url.QueryEscape(arn)
+		}
+		s.ledger.copies = 1
 	}
 	head := strings.Replace(s.wire.extraHead, "/sqs/", "/sns/", 1)
 	s.topic = &topic{wire: wire{isQuery: true, host: s.wire.host, extraHead: head}}
 	s.topic.before, s.topic.after, _ = strings.Cut("Action=Publish&Version=2010-03-31&"+s.publish, "{}")
-	s.ledger.copies, s.isKeeping = uint64(len(s.all)), true
 }
 
-func (t *topic) publish(dst []byte, l *ledger, number uint64, now int64) []byte {
+func (t *topic) publish(dst []byte, q *queue, l *ledger, number uint64, now int64) []byte {
 	t.wire.body = append(l.appendBody(append(t.wire.body[:0], t.before...), number, now), t.after...)
+	t.wire.put(q.topic)
 	return t.wire.request(dst, "Publish", nil)
 }
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"encoding/json"
 	"net/url"
 	"strconv"
 	"time"
@@ -14,6 +15,7 @@ type queue struct {
 	jsonURL []byte
 	formURL []byte
 	place   uint64 // among a topic's listeners
+	topic   string // the parameter that names its own topic, if it has one
 }
 
 func (q *queue) setURL(raw string) {
@@ -33,6 +35,8 @@ type wire struct {
 	extraHead  string // headers of every request
 	signer     *signer
 	fifoGroups uint64
+	groups     uint64 // of standard queues
+	tags       map[string]string
 	run        string
 	shards     int // 0 = queues have no such tag
 
@@ -145,14 +149,20 @@ func (w *wire) message(prefix string, l *ledger, number uint64, now int64) {
 		w.body = l.appendBody(w.body, number, now)
 		w.put(`"`)
 	}
-	if w.fifoGroups == 0 {
-		return
+	if groups := max(w.fifoGroups, w.groups); groups > 0 {
+		w.member(prefix, "MessageGroupId", "g"+strconv.FormatUint(number%groups, 10))
 	}
-	group, dedup := "g"+strconv.FormatUint(number%w.fifoGroups, 10), w.run+"-"+strconv.FormatUint(number, 10)
+	if w.fifoGroups > 0 {
+		w.member(prefix, "MessageDeduplicationId", w.run+"-"+strconv.FormatUint(number, 10))
+	}
+}
+
+// member writes a text that needs no escaping.
+func (w *wire) member(prefix, name, text string) {
 	if w.isQuery {
-		w.put(prefix, "MessageGroupId=", group, prefix, "MessageDeduplicationId=", dedup)
+		w.put(prefix, name, "=", text)
 	} else {
-		w.put(`,"MessageGroupId":"`, group, `","MessageDeduplicationId":"`, dedup, `"`)
+		w.put(`,"`, name, `":"`, text, `"`)
 	}
 }
 
@@ -188,6 +198,18 @@ func (w *wire) remove(dst []byte, q *queue, handles [][]byte, isBatch bool) []by
 	return w.request(dst, "DeleteMessageBatch", q)
 }
 
+// extend writes a ChangeMessageVisibility that hides the message for two minutes.
+func (w *wire) extend(dst []byte, q *queue, handle []byte) []byte {
+	w.body = w.body[:0]
+	w.open("ChangeMessageVisibility", q)
+	w.handle("&ReceiptHandle=", handle)
+	if w.isQuery {
+		w.put("&VisibilityTimeout=120")
+	}
+	w.close(`,"VisibilityTimeout":120}`)
+	return w.request(dst, "ChangeMessageVisibility", q)
+}
+
 func (w *wire) handle(formName string, handle []byte) {
 	if !w.isQuery {
 		w.put(`,"ReceiptHandle":"`)
@@ -213,10 +235,12 @@ func (w *wire) create(dst []byte, name string, visibilitySeconds int) []byte {
 		if w.fifoGroups > 0 {
 			w.put(`,"FifoQueue":"true"`)
 		}
-		if w.shards > 0 {
-			w.put(`},"tags":{"cqs:shards":"`, strconv.Itoa(w.shards), `"`)
+		w.put("}")
+		if len(w.tags) > 0 {
+			tags, _ := json.Marshal(w.tags)
+			w.put(`,"tags":`, string(tags))
 		}
-		w.put("}}")
+		w.put("}")
 	}
 	return w.request(dst, "CreateQueue", nil)
 }
