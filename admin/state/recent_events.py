@@ -158,7 +158,11 @@ class RecentEvents(NullListener):
         addresses = tuple([one.address for one in received])
         until_ms = 0 if first.is_pop else first.hidden_until_ms
         self._add(name, queue, addresses, receiver_id, until_ms, first.received_ms)
-        self._count(queue.uid, receiver_id, len(received), first.received_ms)
+        receivers = self._receivers.get(queue.uid) or self._begin_receivers(queue.uid)
+        _, before = receivers.pop(receiver_id, (0, 0))
+        receivers[receiver_id] = first.received_ms, before + len(addresses)
+        if len(receivers) > RECEIVERS_MAX:
+            del receivers[next(iter(receivers))]
 
     def given_back(self, queue: Queue, received: Sequence[Received]) -> None:
         self._add(EventName.GIVEN_BACK, queue, tuple([one.address for one in received]))
@@ -272,13 +276,7 @@ class RecentEvents(NullListener):
     def _add_end(self, name: EventName, queue: Queue) -> None:
         self._ends.append(_Call(self._clock.now_ms(), name, queue.account, queue.name, queue.uid, queue.generation))
 
-    def _count(self, uid: int, receiver_id: str, count: int, at_ms: int) -> None:
-        of_queue = self._receivers.get(uid)
-        if of_queue is None:
-            of_queue = self._receivers[uid] = {}
-            if len(self._receivers) > QUEUES_MAX:
-                self._receivers.popitem(last=False)
-        _, before = of_queue.pop(receiver_id, (0, 0))
-        of_queue[receiver_id] = at_ms, before + count
-        if len(of_queue) > RECEIVERS_MAX:
-            del of_queue[next(iter(of_queue))]
+    def _begin_receivers(self, uid: int) -> dict[str, tuple[int, int]]:
+        if len(self._receivers) >= QUEUES_MAX:
+            self._receivers.popitem(last=False)
+        return self._receivers.setdefault(uid, {})

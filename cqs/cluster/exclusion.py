@@ -43,11 +43,29 @@ class Exclusion:
         self.rival = ""
         """The name of a rival that served at the last heartbeat; "" = none did."""
         self.is_rival_outdated = False
-        self.standby = ""
+        self.may_refuse = is_private
+        """Whether `refusal` has to be asked. Most nodes never have a reason to refuse, and a call tests only this."""
+        self.store_refusal = self._standby = ""
+        self._explain_lapse: Callable[[], str] = str
+
+    @property
+    def standby(self) -> str:
         """Why this node must join again before it serves, as a sentence; "" = it need not."""
-        self.fence: Callable[[], str] = str
-        """Returns why the store forbids this node to serve, or "": a pair's term is over (`cqs.store.election`), or a
-        cluster's keyspace is another one."""
+        return self._standby
+
+    @standby.setter
+    def standby(self, reason: str) -> None:
+        self._standby = reason
+        self.may_refuse |= bool(reason)
+
+    def follow_store(self, refusal: str) -> None:
+        """Notes why the store is no longer the one that this node began with; "" = it is."""
+        self.store_refusal = refusal
+        self.may_refuse |= bool(refusal)
+
+    def follow_term(self, explain_lapse: Callable[[], str]) -> None:
+        """Lets a server of a pair serve only while its term lasts (`cqs.store.election`)."""
+        self._explain_lapse, self.may_refuse = explain_lapse, True
 
     @property
     def is_leased(self) -> bool:
@@ -61,7 +79,8 @@ class Exclusion:
     @property
     def refusal(self) -> str:
         """Why this node may not serve now, as a sentence; "" = it may."""
-        return self.standby or self.fence() or (LEASE_EXPIRED if self.is_private and not self.is_leased else "")
+        reason = self._standby or self.store_refusal or self._explain_lapse()
+        return reason or (LEASE_EXPIRED if self.is_private and not self.is_leased else "")
 
     def renew(self, began_s: float, began_ms: int) -> None:
         """Renews the lease from the start of a heartbeat that found no rival, given by both clocks."""

@@ -100,7 +100,7 @@ class Membership:
         self._missed, self.store_problem, self.is_cut_off = 0, "", False
 
     async def _exchange(self) -> None:
-        if self.exclusion.fence():  # The nodes of a new keyspace would take this one for their peer.
+        if self.exclusion.store_refusal:  # The nodes of a new keyspace would take this one for their peer.
             raise StoreUnavailable("This node sends no heartbeats to it.")
         store_ms = self.estimate_store_ms() or await self._check_clock()
         if not self.exclusion.is_leased and self._give_way(await self._coordination.nodes()):
@@ -226,13 +226,14 @@ class Membership:
         """Checks that this node may accept messages. Raises ServiceUnavailable on a node with a wrong clock, whose
         messages would be out of order and expire too early or too late, and on one with another's name, which the
         others take for dead. Raises Deposed while a node with another cache serves, or may."""
-        self.check_serving()
+        if self.exclusion.may_refuse:
+            self.check_serving()
         if self.ahead_ms or self.has_newer_duplicate:
             raise ServiceUnavailable(self.clock_problem() or self.name_problem())
 
     def check_serving(self) -> None:
         """Raises Deposed while a rival serves, or may."""
-        if refusal := self.exclusion.refusal:
+        if self.exclusion.may_refuse and (refusal := self.exclusion.refusal):
             raise Deposed(refusal)
 
     def start_serving(self) -> None:

@@ -54,7 +54,7 @@ class RedrivePermission(StrEnum):
     BY_QUEUE = "byQueue"
 
 
-class QueueName(msgspec.Struct, frozen=True, order=True):
+class QueueName(msgspec.Struct, frozen=True, order=True, cache_hash=True):
     """Identifies a queue by its account and name."""
 
     account: str

@@ -57,7 +57,7 @@ class Receipts:
     """Writes and reads handles with the cluster's key (16 to 64 bytes)."""
 
     def __init__(self, key: bytes) -> None:
-        self._keyed = hashlib.blake2b(key=key, digest_size=_MAC_BYTES)
+        self._start_mac = hashlib.blake2b(key=key, digest_size=_MAC_BYTES).copy
         self._written: dict[str, Receipt] = {}
 
     def write(self, receipt: Receipt) -> str:
@@ -68,7 +68,9 @@ class Receipts:
             + receipt.receive_number.to_bytes(7)
             + receipt.received_ms.to_bytes(6)
         )
-        handle = b2a_base64(plain + self._sign(plain), newline=False).decode()
+        mac = self._start_mac()
+        mac.update(plain)
+        handle = b2a_base64(plain + mac.digest(), newline=False).decode()
         if len(self._written) >= REMEMBERED_MAX:
             self._written.clear()
         self._written[handle] = receipt
@@ -90,15 +92,11 @@ class Receipts:
             return None
         if len(raw) != _BYTES:
             return None
-        plain = raw[:-_MAC_BYTES]
-        if not hmac.compare_digest(raw[-_MAC_BYTES:], self._sign(plain)):
+        plain, mac = raw[:-_MAC_BYTES], self._start_mac()
+        mac.update(plain)
+        if not hmac.compare_digest(raw[-_MAC_BYTES:], mac.digest()):
             return None
         number = int.from_bytes(plain, "big")
         return Receipt(
             number >> 152, number >> 104 & (1 << 48) - 1, number >> 48 & (1 << 56) - 1, number & (1 << 48) - 1
         )
-
-    def _sign(self, plain: bytes) -> bytes:
-        mac = self._keyed.copy()
-        mac.update(plain)
-        return mac.digest()

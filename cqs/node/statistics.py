@@ -173,6 +173,7 @@ class Sampler:
     async def _draw(self) -> None:
         engine, metrics = self._engine, self._engine.metrics
         now_ms = engine.clock.now_ms()
+        metrics.fold()
         totals = compute_totals(engine)
         sums = [metrics.queues.total(field) for field in QUEUE_SUMS]
         sums += metrics.calls.totals()

@@ -54,8 +54,8 @@ class Peers(NamedTuple):
     datacenter: str = ""
     remote_datacenters: Sequence[str] = ()
     global_store: GlobalStore | None = None
-    fence: Callable[[], str] = str
-    """Returns why the store is no longer the one that this node began with, or ""."""
+    watch_store: Callable[[Callable[[str], None]], None] = lambda _: None
+    """Registers the function that is told why the store is no longer the one that this node began with, or ""."""
 
 
 class Health(NamedTuple):

@@ -4,8 +4,8 @@ histories and the event journal implement it. A listener never blocks and never 
 Most events name a message by its address. A queue's generation is the number of times that it has been purged.
 """
 
-from collections.abc import Sequence
-from typing import Protocol
+from collections.abc import Callable, Sequence
+from typing import Any, Protocol, cast
 
 from cqs.cache.interface import Received
 from cqs.model.message import Message
@@ -99,26 +99,17 @@ class ConsumerListener(Protocol):
         """Counts one call. `size` is its number of entries, or the most messages that a receive asked for."""
 
 
+def _ignore(*_: Any, **__: Any) -> None:
+    pass
+
+
 class NullListener:
     """Ignores everything: for tools and tests that need no listener. A subclass hears of a discard as a delete, and of
     a replayed receive as a receive."""
 
-    def sent(self, queue: Queue, messages: Sequence[Message]) -> None:
-        pass
-
-    def deduplicated(self, queue: Queue, addresses: Sequence[int]) -> None:
-        pass
-
-    def doubtful(self, queue: Queue, addresses: Sequence[int]) -> None:
-        pass
-
-    def received(
-        self, queue: Queue, received: Sequence[Received], *, is_from_store: bool, receiver_id: str = ""
-    ) -> None:
-        pass
-
-    def send_replayed(self, queue: Queue, addresses: Sequence[int]) -> None:
-        pass
+    sent = deduplicated = doubtful = send_replayed = received = received_nothing = given_back = hidden = _ignore
+    deleted = revealed = expired = moved = archived = purged = queue_deleted = queue_doubtful = _ignore
+    published = publish_replayed = posted = _ignore
 
     def discarded(self, queue: Queue, copies: Sequence[tuple[int, int]]) -> None:
         self.deleted(queue, [address for address, _ in copies])
@@ -126,143 +117,51 @@ class NullListener:
     def receive_replayed(self, queue: Queue, received: Sequence[Received], receiver_id: str = "") -> None:
         self.received(queue, received, is_from_store=False, receiver_id=receiver_id)
 
-    def publish_replayed(self, topic: Topic, count: int) -> None:
-        pass
 
-    def received_nothing(self, queue: Queue) -> None:
-        pass
+def _forward[Event: Callable[..., None]](event: Event) -> Event:
+    """Returns the method of `CompositeListener` that tells all its listeners of this event."""
 
-    def given_back(self, queue: Queue, received: Sequence[Received]) -> None:
-        pass
+    def forward(composite: CompositeListener, *args: object, **named: object) -> None:
+        for tell in composite.hearers[event.__name__]:
+            tell(*args, **named)
 
-    def deleted(self, queue: Queue, addresses: Sequence[int], begun_ms: int = 0) -> None:
-        pass
-
-    def hidden(self, queue: Queue, receipt: Receipt, until_ms: int) -> None:
-        pass
-
-    def revealed(self, queue: Queue, count: int) -> None:
-        pass
-
-    def expired(self, queue: Queue, addresses: Sequence[int]) -> None:
-        pass
-
-    def moved(self, source: Queue, target: Queue, messages: Sequence[tuple[int, Message]]) -> None:
-        pass
-
-    def archived(self, source: Queue, target: Queue, messages: Sequence[tuple[int, Message]]) -> None:
-        pass
-
-    def purged(self, queue: Queue) -> None:
-        pass
-
-    def queue_deleted(self, queue: Queue) -> None:
-        pass
-
-    def queue_doubtful(self, queue: Queue) -> None:
-        pass
-
-    def published(self, topic: Topic, published: Sequence[Published]) -> None:
-        pass
-
-    def posted(self, topic: Topic, publish_id: str, copy: Copy) -> None:
-        pass
+    return cast(Event, forward)
 
 
 class CompositeListener:
-    """Forwards each event to several listeners, in order. The methods of the three frequent events are looked up once:
-    a look-up that meets another class each time is slow. The listener that is also the `intent_log` is not told of
-    unknown outcomes, of which its intents say more."""
+    """Forwards each event to several listeners, in order."""
 
     def __init__(self, *listeners: EventListener, intent_log: object = None) -> None:
-        self._all = listeners
-        self._without_intents = [listener for listener in listeners if listener is not intent_log]
-        self._sent = [listener.sent for listener in listeners]
-        self._received = [listener.received for listener in listeners]
-        self._deleted = [listener.deleted for listener in listeners]
+        self.forward_to(*listeners, intent_log=intent_log)
 
-    def sent(self, queue: Queue, messages: Sequence[Message]) -> None:
-        for tell in self._sent:
-            tell(queue, messages)
+    def forward_to(self, *listeners: EventListener, intent_log: object = None) -> None:
+        """Replaces the listeners. The one that is also the `intent_log` is not told of unknown outcomes, of which its
+        intents say more."""
+        self.hearers: dict[str, list[Callable[..., None]]] = {}
+        """The listeners' methods, by the name of their event."""
+        for event in (name for name in vars(EventListener) if not name.startswith("_")):
+            told = [one for one in listeners if one is not intent_log or event not in ("doubtful", "queue_doubtful")]
+            methods = [getattr(one, event) for one in told]
+            self.hearers[event] = [one for one in methods if getattr(one, "__func__", None) is not _ignore]
 
-    def deduplicated(self, queue: Queue, addresses: Sequence[int]) -> None:
-        for listener in self._all:
-            listener.deduplicated(queue, addresses)
-
-    def doubtful(self, queue: Queue, addresses: Sequence[int]) -> None:
-        for listener in self._without_intents:
-            listener.doubtful(queue, addresses)
-
-    def received(
-        self, queue: Queue, received: Sequence[Received], *, is_from_store: bool, receiver_id: str = ""
-    ) -> None:
-        for tell in self._received:
-            tell(queue, received, is_from_store=is_from_store, receiver_id=receiver_id)
-
-    def send_replayed(self, queue: Queue, addresses: Sequence[int]) -> None:
-        for listener in self._all:
-            listener.send_replayed(queue, addresses)
-
-    def discarded(self, queue: Queue, copies: Sequence[tuple[int, int]]) -> None:
-        for listener in self._all:
-            listener.discarded(queue, copies)
-
-    def receive_replayed(self, queue: Queue, received: Sequence[Received], receiver_id: str = "") -> None:
-        for listener in self._all:
-            listener.receive_replayed(queue, received, receiver_id)
-
-    def publish_replayed(self, topic: Topic, count: int) -> None:
-        for listener in self._all:
-            listener.publish_replayed(topic, count)
-
-    def received_nothing(self, queue: Queue) -> None:
-        for listener in self._all:
-            listener.received_nothing(queue)
-
-    def given_back(self, queue: Queue, received: Sequence[Received]) -> None:
-        for listener in self._all:
-            listener.given_back(queue, received)
-
-    def deleted(self, queue: Queue, addresses: Sequence[int], begun_ms: int = 0) -> None:
-        for tell in self._deleted:
-            tell(queue, addresses, begun_ms)
-
-    def hidden(self, queue: Queue, receipt: Receipt, until_ms: int) -> None:
-        for listener in self._all:
-            listener.hidden(queue, receipt, until_ms)
-
-    def revealed(self, queue: Queue, count: int) -> None:
-        for listener in self._all:
-            listener.revealed(queue, count)
-
-    def expired(self, queue: Queue, addresses: Sequence[int]) -> None:
-        for listener in self._all:
-            listener.expired(queue, addresses)
-
-    def moved(self, source: Queue, target: Queue, messages: Sequence[tuple[int, Message]]) -> None:
-        for listener in self._all:
-            listener.moved(source, target, messages)
-
-    def archived(self, source: Queue, target: Queue, messages: Sequence[tuple[int, Message]]) -> None:
-        for listener in self._all:
-            listener.archived(source, target, messages)
-
-    def purged(self, queue: Queue) -> None:
-        for listener in self._all:
-            listener.purged(queue)
-
-    def queue_deleted(self, queue: Queue) -> None:
-        for listener in self._all:
-            listener.queue_deleted(queue)
-
-    def queue_doubtful(self, queue: Queue) -> None:
-        for listener in self._without_intents:
-            listener.queue_doubtful(queue)
-
-    def published(self, topic: Topic, published: Sequence[Published]) -> None:
-        for listener in self._all:
-            listener.published(topic, published)
-
-    def posted(self, topic: Topic, publish_id: str, copy: Copy) -> None:
-        for listener in self._all:
-            listener.posted(topic, publish_id, copy)
+    sent = _forward(EventListener.sent)
+    deduplicated = _forward(EventListener.deduplicated)
+    doubtful = _forward(EventListener.doubtful)
+    received = _forward(EventListener.received)
+    send_replayed = _forward(EventListener.send_replayed)
+    discarded = _forward(EventListener.discarded)
+    receive_replayed = _forward(EventListener.receive_replayed)
+    publish_replayed = _forward(EventListener.publish_replayed)
+    received_nothing = _forward(EventListener.received_nothing)
+    given_back = _forward(EventListener.given_back)
+    deleted = _forward(EventListener.deleted)
+    hidden = _forward(EventListener.hidden)
+    revealed = _forward(EventListener.revealed)
+    expired = _forward(EventListener.expired)
+    moved = _forward(EventListener.moved)
+    archived = _forward(EventListener.archived)
+    purged = _forward(EventListener.purged)
+    queue_deleted = _forward(EventListener.queue_deleted)
+    queue_doubtful = _forward(EventListener.queue_doubtful)
+    published = _forward(EventListener.published)
+    posted = _forward(EventListener.posted)

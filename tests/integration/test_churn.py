@@ -15,6 +15,7 @@ from cqs.model.identity import Role
 from cqs.server.main import serve
 from cqs.server.runtime.signals import Shutdown
 from cqs.server.runtime.sockets import open_sockets
+from cqs.telemetry.metrics.histogram import Histogram
 from cqs.util.clock import SystemClock
 
 pytestmark = pytest.mark.slow
@@ -28,8 +29,8 @@ BOUNDED = {
     *("QueueTable._plain", "QueueTable._spare_plain"),
 }
 """These have limits of their own, which the test does not reach."""
-FIXED = {"IntervalHistogram._recent", "IntervalHistogram._seen"}
-"""These have one item for each bucket. They seem to come and go, since they can be reached only during a sample."""
+FIXED = {"IntervalHistogram._seen"}
+"""This has one item for each bucket. It seems to come and go, since it can be reached only during a sample."""
 EXPIRING = {
     *("Claims._confirmed", "Claims._oldest", "MemoryStore._dropped", "MemoryCache._tombstones", "Journal._arrivals"),
     "WorkloadRecorder._versions",
@@ -42,6 +43,7 @@ KINDS = {
     "sharded": {"tags": {"cqs:shards": "2"}},
 }
 _OPAQUE = (type, ModuleType, FunctionType, BuiltinFunctionType, asyncio.AbstractEventLoop, sqlite3.Connection)
+_OPAQUE += (Histogram,)  # Its pending values come and go, and `test_instruments.py` checks their limit.
 
 
 class SkippingClock(SystemClock):

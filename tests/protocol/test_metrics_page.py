@@ -208,7 +208,7 @@ async def test_watched_gauge_is_asked_at_each_scrape() -> None:
 
 async def test_commits_are_measured() -> None:
     async with measured() as node:
-        node.bench.engine.metrics.commit_done(3, 2_000_000, 4_000_000)
+        node.bench.engine.metrics.commits.record(3, 2_000_000, 4_000_000)
 
         told = await node.scrape()
 

@@ -47,7 +47,8 @@ async def test_text_is_what_the_library_would_write(accept: str) -> None:
         await node.bench.send(node.world.fifo, "x", group="g")
         await node.bench.receive(node.world.fifo)
         stats = node.bench.engine.metrics.queues.meet(node.world.standard)
-        stats.size_total, stats.received, stats.deleted = 1_234_567, 1_000_000, 123_456_789_012
+        stats.received, stats.deleted = 1_000_000, 123_456_789_012
+        stats.sizes.observe(1_234_567 - stats.sizes.total)
         node.bench.engine.metrics.topics.count(TopicName("111122223333", "events"), [])
         node.bench.clock.advance_ms(1_234)
         await node.sample()

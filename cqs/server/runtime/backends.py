@@ -192,7 +192,7 @@ def cluster_of(config: Config, backend: Backend, cache: CacheServers, clock: Clo
         global_store=peers.global_store,
         router=cache.router,
     )
-    cluster.membership.exclusion.fence = peers.fence
+    peers.watch_store(cluster.membership.exclusion.follow_store)
     return cluster
 
 

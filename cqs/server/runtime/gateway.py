@@ -142,7 +142,7 @@ class Gateway:
     def follow(self, engine: Engine) -> None:
         """Makes the engine serve only while the election allows it, and report the election and the relay."""
         election, watch = self._election, engine.metrics.watch
-        engine.cluster.membership.exclusion.fence = election.watch_term()
+        engine.cluster.membership.exclusion.follow_term(election.watch_term())
         watch(ACTIVE, lambda: int(self._is_serving()))
         watch(STANDBYS, lambda: count_standbys(election.servers) if election.is_store_reached else 0)
         watch(TAKEOVERS, lambda: election.takeovers)

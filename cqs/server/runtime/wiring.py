@@ -57,7 +57,7 @@ from cqs.service.engine import Engine, Tuning
 from cqs.store.backend import Backend
 from cqs.store.interface import Store
 from cqs.telemetry.changes.log import FOLDER, ChangeLog
-from cqs.telemetry.event_listener import CompositeListener, EventListener
+from cqs.telemetry.event_listener import EventListener
 from cqs.telemetry.journal import recovery
 from cqs.telemetry.journal.archive import open_archive
 from cqs.telemetry.journal.journal import Journal
@@ -194,7 +194,7 @@ def build_metrics(config: Config, clock: Clock, backend: Backend) -> NodeMetrics
         ),
         started_ms=clock.now_ms(),
     )
-    gauges = backend.build_gauges(metrics.commit_done)
+    gauges = backend.build_gauges(metrics.commits.record)
     for metric, read in (
         (STORE_SIZE, gauges.size_bytes),
         (DATABASE_SIZE, gauges.database_bytes),
@@ -264,6 +264,7 @@ async def engine_of(
     if sealing is not None and servers.is_redis:
         cache = sealing.wrap_cache(cache, registry)
     folder = resolve_data_dir(config.storage) / FOLDER if backend.is_durable else None
+    metrics.listener.forward_to(*([] if journal is None else [journal]), *listeners, intent_log=journal)
     return Engine(
         clock=clock,
         rng=rng,
@@ -275,7 +276,7 @@ async def engine_of(
         registry=registry,
         waiters=waiters,
         receipts=Receipts(await store.secret()),
-        listener=_combine([metrics.listener, *([journal] if journal is not None else []), *listeners], journal),
+        listener=metrics.listener,
         intent_log=journal,
         metrics=metrics,
         cluster=cluster,
@@ -352,10 +353,6 @@ def build_webhook_client(config: Config) -> WebhookClient:
     wanted = config.notifications
     ca_file = str(with_home(wanted.webhook_ca)) if wanted.webhook_ca else ""
     return WebhookClient(build_webhook_hosts(config), wanted.webhook_timeout_ms, ca_file)
-
-
-def _combine(listeners: list[EventListener], journal: Journal | None) -> EventListener:
-    return listeners[0] if len(listeners) == 1 else CompositeListener(*listeners, intent_log=journal)
 
 
 def find_operators(config: Config) -> Operators:

@@ -80,12 +80,12 @@ class CassandraBackend(Backend):
 
     def find_peers(self) -> Peers:
         store = self.store
-        coordination, fence = CassandraCoordination(store.session, self._clock), self._keyspace.explain_refusal
+        coordination, watch = CassandraCoordination(store.session, self._clock), self._keyspace.subscribe
         home = store.session.datacenter if len(store.datacenters) > 1 else ""
         if not home:
-            return Peers(coordination, fence=fence)
+            return Peers(coordination, watch_store=watch)
         remote = [one for one in store.datacenters if one != home]
-        return Peers(coordination, home, remote, CassandraGlobalStore(store, self._clock), fence)
+        return Peers(coordination, home, remote, CassandraGlobalStore(store, self._clock), watch)
 
     async def _read_servers(self) -> list[Node]:
         peers = self.find_peers()

@@ -13,6 +13,7 @@ A missing table alone is not final, since a Cassandra node that has just joined 
 """
 
 import re
+from collections.abc import Callable
 
 import structlog
 
@@ -34,10 +35,12 @@ class KeyspaceWatch:
     def __init__(self, store: CassandraStore, options: Options) -> None:
         self._store, self._place = store, f"Keyspace {options.keyspace} at {options.place}"
         self._refusal = ""
+        self._tell: Callable[[str], object] = str
 
-    def explain_refusal(self) -> str:
-        """Returns why this node may not serve, as sentences; "" = it may."""
-        return self._refusal
+    def subscribe(self, tell: Callable[[str], None]) -> None:
+        """Tells this function, at once and after each check, why this node may not serve, as sentences; "" = it may."""
+        self._tell = tell
+        tell(self._refusal)
 
     def build_loop(self) -> Loop:
         return Loop("keyspace check", "A keyspace that was created anew is not noticed.", self.check, CHECK_S)
@@ -47,15 +50,19 @@ class KeyspaceWatch:
         try:
             rows = whole(await self._store.session.read(READ_META, (schema.SECRET_NAME,)))
             if rows and rows[0][0] == (await self._store.secret()).hex():
-                self._refusal = ""
+                self._refuse("")
                 return None
         except StoreUnavailable as error:
             if _NO_TABLE.search(str(error)):
-                self._refusal = f"{self._place} is missing. Restore it, and restart this node."
+                self._refuse(f"{self._place} is missing. Restore it, and restart this node.")
             return None
-        self._refusal = (
+        self._refuse(
             f"{self._place} was emptied or created anew, and the queues, messages and keys that this node has served "
             "from it are gone. Restore it, and restart this node."
         )
         _log.error("store_replaced", reason=self._refusal)
         return DONE
+
+    def _refuse(self, refusal: str) -> None:
+        self._refusal = refusal
+        self._tell(refusal)

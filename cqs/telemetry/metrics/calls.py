@@ -1,12 +1,14 @@
-"""API calls: their number, results and durations."""
+"""Counts and times the node's work: the API calls, and the commits in which the store makes their writes durable."""
 
 from collections import Counter
+from collections.abc import Callable
 
 from cqs.model.action_table import ACTIONS
-from cqs.telemetry.metrics.declarations import REQUEST_SECONDS
+from cqs.telemetry.metrics.declarations import COMMIT_JOBS, COMMIT_SECONDS, COMMIT_WAIT, REQUEST_SECONDS
 from cqs.telemetry.metrics.histogram import Histogram
 
 ACTIONS_MAX = len(ACTIONS) + 1
+FOLD_AFTER = 1_024
 OK = "ok"
 UNREADABLE = "none"
 """The action of a request that named none, or one that does not exist."""
@@ -26,9 +28,10 @@ class CallStats:
 
 class Calls:
     """Counts calls by action. Codes come from the error table and actions from the table of operations, so both are
-    few."""
+    few. It calls `fold` after every FOLD_AFTER calls, which bounds the pending values of all histograms."""
 
-    def __init__(self) -> None:
+    def __init__(self, fold: Callable[[], object] = tuple) -> None:
+        self._fold, self._until_fold = fold, FOLD_AFTER
         self.by_action: dict[str, CallStats] = {}
 
     def record(self, action: str, code: str, took_ns: int, count: int = 1) -> None:
@@ -38,7 +41,11 @@ class Calls:
             stats.failures[code] += count
         else:
             stats.ok += count
-        stats.duration.observe(took_ns, count)
+        stats.duration.observe_all((took_ns,) * count)
+        self._until_fold -= count
+        if self._until_fold <= 0:
+            self._until_fold = FOLD_AFTER
+            self._fold()
 
     def totals(self) -> tuple[int, int]:
         """Returns the number of calls, and how many of them failed."""
@@ -49,3 +56,18 @@ class Calls:
         assert len(self.by_action) < ACTIONS_MAX, f"{action} is no action"
         stats = self.by_action[action] = CallStats()
         return stats
+
+
+class Commits:
+    """Counts the commits of a store that joins its writes."""
+
+    def __init__(self) -> None:
+        self.jobs = Histogram.of(COMMIT_JOBS, 1)
+        self.wait = Histogram.of(COMMIT_WAIT)
+        self.duration = Histogram.of(COMMIT_SECONDS)
+
+    def record(self, jobs: int, waited_ns: int, took_ns: int) -> None:
+        """Records the size, wait and duration of one commit."""
+        self.jobs.observe(jobs)
+        self.wait.observe(waited_ns)
+        self.duration.observe(took_ns)

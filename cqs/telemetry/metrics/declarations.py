@@ -140,10 +140,9 @@ TOPIC_KEPT = _declare(
     scope=Scope.SHARED,
 )
 
-SIZE_BITS = (10, 12, 14, 16, 18, 20)
 MESSAGE_SIZE = _declare(
     "cqs_message_size_bytes", Kind.HISTOGRAM, "Size of sent messages, including attributes.", labels=QUEUE_LABELS,
-    word="SentMessageSize", bounds=tuple(float(1 << bits) for bits in SIZE_BITS),
+    word="SentMessageSize", bounds=tuple(float(1 << bits) for bits in range(10, 21, 2)),
 )  # fmt: skip
 MESSAGE_TIME_BOUNDS = (0.01, 0.05, 0.25, 1.0, 5.0, 15.0, 60.0, 300.0, 900.0, 3_600.0, 14_400.0, 86_400.0)
 MESSAGE_WAIT = _seconds(

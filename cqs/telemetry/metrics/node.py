@@ -15,12 +15,9 @@ import msgspec
 
 from cqs.model.topic import TopicName
 from cqs.store.interface import StoreReport
-from cqs.telemetry.metrics.calls import Calls
+from cqs.telemetry.metrics.calls import Calls, Commits
 from cqs.telemetry.metrics.declarations import (
     CACHE_SECONDS,
-    COMMIT_JOBS,
-    COMMIT_SECONDS,
-    COMMIT_WAIT,
     DUE_LAG,
     FILL_SECONDS,
     LOOP_LAG,
@@ -37,6 +34,8 @@ from cqs.telemetry.metrics.timed import LayerTimes
 from cqs.telemetry.metrics.timeseries import NODE_PEAKS, NODE_SUMS, QUEUE_PEAKS, QUEUE_SUMS, Ring
 from cqs.telemetry.metrics.topics import TopicTable
 from cqs.telemetry.metrics.unserved import UnservedQueues
+
+PENDING_MAX = 128
 
 
 class Build(msgspec.Struct, frozen=True, kw_only=True):
@@ -83,13 +82,11 @@ class NodeMetrics:
         self.topics.now_ms = started_ms
         self.listener = MetricsListener(self.queues, self.depths, self.topics)
         self.redeliveries = self.listener.redeliveries
-        self.calls = Calls()
+        self.calls = Calls(self.fold)
         self.cache = LayerTimes(CACHE_SECONDS)
         self.store = LayerTimes(STORE_SECONDS)
         self.loop_lag = Histogram.of(LOOP_LAG)
-        self.commit_jobs = Histogram.of(COMMIT_JOBS, 1)
-        self.commit_wait = Histogram.of(COMMIT_WAIT)
-        self.commit_duration = Histogram.of(COMMIT_SECONDS)
+        self.commits = Commits()
         self.fill_duration = Histogram.of(FILL_SECONDS)
         self.due_lag = Histogram.of(DUE_LAG)
         self.ring = Ring(NODE_SUMS, NODE_PEAKS)
@@ -107,11 +104,18 @@ class NodeMetrics:
         """Returns the current values of the watched metrics; call in the loop."""
         return {metric: read() for metric, read in self._watched.items()}
 
-    def commit_done(self, jobs: int, waited_ns: int, took_ns: int) -> None:
-        """Records the size, wait and duration of a commit. The group commit calls it after each one."""
-        self.commit_jobs.observe(jobs)
-        self.commit_wait.observe(waited_ns)
-        self.commit_duration.observe(took_ns)
+    def fold(self) -> None:
+        """Folds each histogram that has more than PENDING_MAX pending values. API calls bring this about, and so does
+        each sample, for the work that has no call."""
+        commits = self.commits
+        histograms = [commits.jobs, commits.wait, commits.duration, self.loop_lag, self.fill_duration, self.due_lag]
+        for calls in (self.calls.by_action, self.cache.by_call, self.store.by_call):
+            histograms += [one.duration for one in calls.values()]
+        for stats in self.queues.in_use.values():
+            histograms += stats.histograms
+        for histogram in histograms:
+            if len(histogram.pending) > PENDING_MAX:
+                histogram.fold()
 
     def hit_ratio(self, now_s: int) -> float:
         """Returns the share of received messages that the cache served in the last ten minutes; 1 when none was

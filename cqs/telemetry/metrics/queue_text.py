@@ -14,6 +14,7 @@ from prometheus_client.utils import floatToGoString
 from cqs.model.topic import TopicName
 from cqs.telemetry.metrics import declarations as d
 from cqs.telemetry.metrics.depths import Depth, age_s
+from cqs.telemetry.metrics.histogram import Histogram
 from cqs.telemetry.metrics.queues import OTHER, QueueStats
 from cqs.telemetry.metrics.topics import TopicStats
 
@@ -34,16 +35,10 @@ def counted(queues: Sequence[QueueStats], *, is_openmetrics: bool) -> Iterator[s
         for stats, labels in labelled:
             if not is_fifo_only or stats.is_fifo or stats.name == OTHER:
                 yield f"{name}{{{labels}}} {_number(getattr(stats, field))}\n"
-    yield _head(d.MESSAGE_SIZE, is_openmetrics)
-    for stats, labels in labelled:
-        reached = list(accumulate(stats.sizes))
-        buckets = [reached[bits] for bits in (*d.SIZE_BITS, -1)]
-        yield _format_histogram(d.MESSAGE_SIZE.name, stats, labels, buckets, stats.size_total)
-    for field, metric in (("waits", d.MESSAGE_WAIT), ("processing", d.MESSAGE_PROCESSING)):
+    for field, metric in (("sizes", d.MESSAGE_SIZE), ("waits", d.MESSAGE_WAIT), ("processing", d.MESSAGE_PROCESSING)):
         yield _head(metric, is_openmetrics)
         for stats, labels in labelled:
-            times = getattr(stats, field)
-            yield _format_histogram(metric.name, stats, labels, list(accumulate(times.counts)), times.sum)
+            yield _format_histogram(metric.name, stats, labels, getattr(stats, field))
 
 
 def published(topics: Sequence[tuple[TopicName, TopicStats]], *, is_openmetrics: bool) -> Iterator[str]:
@@ -93,7 +88,8 @@ def _head(metric: d.Metric, is_openmetrics: bool) -> str:
     return f"# HELP {name} {metric.documentation}\n# TYPE {name} {metric.kind.value}\n"
 
 
-def _format_histogram(name: str, stats: QueueStats, labels: str, reached: Sequence[int], total: float) -> str:
+def _format_histogram(name: str, stats: QueueStats, labels: str, histogram: Histogram) -> str:
+    reached, total = list(accumulate(histogram.counts)), histogram.sum
     start, end = f'{name}_bucket{{account="{stats.account}",le="', f'",queue="{stats.name}"}} '
     lines = [f"{start}{bound}{end}{_number(count)}\n" for bound, count in zip(_LES[name], reached, strict=True)]
     lines.append(f"{name}_count{{{labels}}} {_number(reached[-1])}\n{name}_sum{{{labels}}} {_number(total)}\n")

@@ -15,15 +15,10 @@ from collections import deque
 from collections.abc import Callable, Container, Iterator, Sequence
 from fnmatch import fnmatchcase
 
-from cqs.model.message import Message
 from cqs.model.queue import Queue, QueueName
-from cqs.telemetry.metrics.declarations import QUEUE_COUNTERS
-from cqs.telemetry.metrics.histogram import CallTimes, MessageTimes
+from cqs.telemetry.metrics.declarations import MESSAGE_SIZE, QUEUE_COUNTERS
+from cqs.telemetry.metrics.histogram import CallTimes, Histogram, MessageTimes
 from cqs.telemetry.metrics.timeseries import Ring
-
-SIZE_SLOTS = 22
-"""The number of slots in which message sizes are counted, by the bit length of (size - 1). Slot 10 holds the messages
-of 513 to 1,024 bytes."""
 
 
 class QueueStats:
@@ -31,9 +26,9 @@ class QueueStats:
 
     __slots__ = (
         "account", "arrived", "bodies_from_store", "dead_lettered", "deduplicated", "delete_times", "deleted",
-        "empty_receives", "expired", "from_store", "given_back", "hidden", "is_fifo", "is_used", "kept_until_ms",
-        "name", "processing", "purges", "receive_times", "received", "redelivered", "redriven", "refused", "refused_ms",
-        "revealed", "ring", "send_times", "sent", "size_total", "sizes", "waits",
+        "empty_receives", "expired", "from_store", "given_back", "hidden", "histograms", "is_fifo", "is_used",
+        "kept_until_ms", "name", "processing", "purges", "receive_times", "received", "redelivered", "redriven",
+        "refused", "refused_ms", "revealed", "ring", "send_times", "sent", "sizes", "waits",
     )  # fmt: skip
 
     def __init__(self, account: str, name: str) -> None:
@@ -53,11 +48,18 @@ class QueueStats:
         """How many messages the length limit has refused, and when it last did."""
         self.waits, self.processing = MessageTimes(), MessageTimes()
         """The times until the first receive, and from a receive to its delete."""
-        self.sizes = [0] * SIZE_SLOTS
-        self.size_total = 0
+        self.sizes = Histogram.of(MESSAGE_SIZE, 1)
         self.send_times, self.receive_times, self.delete_times = CallTimes(), CallTimes(), CallTimes()
         """Durations of successful calls, a batch being one call: from when the queue is resolved to when the answer is
         known. A receive counts only if it found messages, and without the wait of its long poll."""
+        self.histograms = (
+            self.waits,
+            self.processing,
+            self.sizes,
+            self.send_times,
+            self.receive_times,
+            self.delete_times,
+        )
 
     @property
     def first_receives(self) -> int:
@@ -81,26 +83,29 @@ class QueueStats:
             setattr(self, field, getattr(self, field) + getattr(other, field))
         self.waits.add(other.waits)
         self.processing.add(other.processing)
-        self.sizes = [mine + theirs for mine, theirs in zip(self.sizes, other.sizes, strict=True)]
-        self.size_total += other.size_total
+        self.sizes.add(other.sizes)
 
     def look_at_times(self) -> list[float]:
         """Returns the median and the 99th percentile (ms) of sends, receives and deletes since the last call, in that
         order."""
         return [*self.send_times.look(), *self.receive_times.look(), *self.delete_times.look()]
 
-    def count_sizes(self, messages: Sequence[Message]) -> None:
-        """Adds the sizes of sent messages, in bytes, to their histogram."""
-        for message in messages:
-            size = len(message.body) if message.body.isascii() and not message.attributes else message.size
-            slot = (size - 1).bit_length()
-            self.sizes[slot if slot < SIZE_SLOTS else -1] += 1
-            self.size_total += size
-
 
 PLACES = 500
 IDLE_KEPT_MS = 600_000
 OTHER = "_other"
+
+
+class _InUse(dict[QueueName, QueueStats]):
+    """Maps the names of queues to their counters, and asks `find` for a name that it lacks."""
+
+    def __init__(self, find: Callable[[QueueName], QueueStats]) -> None:
+        self._find = find
+
+    def __missing__(self, name: QueueName) -> QueueStats:
+        stats = self[name] = self._find(name)
+        stats.is_used = True
+        return stats
 
 
 class QueueTable:
@@ -114,9 +119,9 @@ class QueueTable:
         self._by_name: dict[QueueName, QueueStats] = {}
         self._plain: set[QueueName] = set()
         """The queues that have a place and match no name pattern."""
-        self.by_uid: dict[int, QueueStats] = {}
-        """The counters of the queues met since the last review, by uid, as the fast path for every event. For a uid
-        that is missing here, call `meet`."""
+        self.in_use = _InUse(lambda name: self._by_name.get(name) or self._admit(name) or self.other)
+        """The counters for the events of a queue: its own if it has or gets a place, otherwise `other`. Looking a queue
+        up counts as using it, and it is listed from then until the next review."""
         self.other = QueueStats("", OTHER)
         self._retired = QueueStats("", "")
         self._spare_plain: deque[QueueName] = deque()
@@ -135,13 +140,8 @@ class QueueTable:
         return self._by_name.get(name)
 
     def meet(self, queue: Queue) -> QueueStats:
-        """Returns the counters for the events of a queue that is in use: its own if it has or gets a place, otherwise
-        `other`."""
-        stats = self.by_uid.get(queue.uid)
-        if stats is None:
-            stats = self.by_uid[queue.uid] = self._by_name.get(queue.key) or self._admit(queue.key) or self.other
-            stats.is_used = True
-        return stats
+        """Returns the counters for the events of a queue, as `in_use` does."""
+        return self.in_use[queue.key]
 
     def offer(self, name: QueueName, is_living: Callable[[QueueName], bool]) -> None:
         """Gives an idle queue a place that is free, or the spare one of a deleted queue."""
@@ -160,7 +160,7 @@ class QueueTable:
     def review(self, held: Container[QueueName], is_living: Callable[[QueueName], bool], now_ms: int) -> None:
         """Finds the spare places: first those of deleted queues, then those that have been idle longest. Call it every
         few seconds, with the queues that hold messages."""
-        self.by_uid.clear()  # So each queue's next event calls `meet`.
+        self.in_use.clear()  # So each queue's next event marks it as used.
         spare = []
         for name, stats in self._by_name.items():
             if stats.is_used or name in held:

@@ -102,7 +102,7 @@ def test_a_charted_queue_takes_the_bytes_that_are_documented() -> None:
     stats = QueueStats("1", "orders")
 
     assert Ring(QUEUE_SUMS, QUEUE_PEAKS).size_bytes == 75_072
-    assert sum(one.size_bytes for one in (stats.send_times, stats.receive_times, stats.delete_times)) == 1_920
+    assert sum(8 * len(one.counts) for one in (stats.send_times, stats.receive_times, stats.delete_times)) == 1_920
     assert len(stats.look_at_times()) == len(QUEUE_TIMES)
 
 

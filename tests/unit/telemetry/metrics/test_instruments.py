@@ -1,7 +1,9 @@
 """Histograms, calls, timed layers, depths."""
 
+import inspect
 import random
 import re
+from unittest.mock import MagicMock, call
 
 import pytest
 
@@ -10,12 +12,15 @@ from cqs.cache.memory.cache import MemoryCache
 from cqs.errors import CacheUnavailable
 from cqs.model.queue import QueueName
 from cqs.model.sharding.shard import Shard
+from cqs.model.topic import CopyOutcome
 from cqs.store.interface import Store
 from cqs.store.memory import MemoryStore
-from cqs.telemetry.metrics.calls import Calls
+from cqs.telemetry.event_listener import EventListener
+from cqs.telemetry.metrics.calls import FOLD_AFTER, Calls
 from cqs.telemetry.metrics.declarations import ALL, CACHE_SECONDS, Kind
 from cqs.telemetry.metrics.depths import Depth, Depths, age_s
 from cqs.telemetry.metrics.histogram import Histogram
+from cqs.telemetry.metrics.node import PENDING_MAX, NodeMetrics
 from cqs.telemetry.metrics.timed import LayerTimes, timed
 from cqs.testing.clock import ManualClock
 from tests.support.engine import FailingCache
@@ -128,3 +133,36 @@ def test_depths_add_up_while_queues_come_change_and_go() -> None:
 
 def test_age_is_never_negative() -> None:
     assert (age_s(None, 5), age_s(1_000, 3_500), age_s(9_000, 3_500)) == (0.0, 2.5, 0.0)
+
+
+def test_pending_values_are_bounded_if_nobody_reads() -> None:
+    metrics = NodeMetrics(places=0)
+    stats = metrics.queues.in_use[QueueName("1", "orders")]
+
+    for _ in range(3 * FOLD_AFTER):
+        metrics.commits.record(1, 1, 1)
+        for histogram in stats.histograms:
+            histogram.observe(1)
+        metrics.calls.record("SendMessage", "", 1)
+
+    histograms = [*stats.histograms, metrics.commits.wait, metrics.calls.by_action["SendMessage"].duration]
+    assert max(len(one.pending) for one in histograms) <= PENDING_MAX
+    assert {(one.count, one.total) for one in histograms} == {(3 * FOLD_AFTER, 3 * FOLD_AFTER)}
+
+
+@pytest.mark.parametrize("event", [name for name in vars(EventListener) if not name.startswith("_")])
+def test_the_metrics_pass_every_event_on(event: str) -> None:
+    listener, other = NodeMetrics().listener, MagicMock()
+    listener.forward_to(other)
+    values = {"count": 1, "until_ms": 1, "is_from_store": False}
+    parameters = list(inspect.signature(getattr(EventListener, event)).parameters)[1:]
+    named = {name: values.get(name, MagicMock()) for name in parameters}
+    for name in named.keys() & {"queue", "source", "target"}:
+        named[name].key = QueueName("1", name)
+    if event == "posted":
+        named["copy"].outcome = CopyOutcome.DELIVERED
+    keywords = {name: named.pop(name) for name in ("is_from_store", "receiver_id") if event == "received"}
+
+    getattr(listener, event)(*named.values(), **keywords)
+
+    assert other.method_calls == [getattr(call, event)(*named.values(), **keywords)]

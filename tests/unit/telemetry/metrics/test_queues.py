@@ -106,7 +106,7 @@ def test_uids_of_deleted_queues_are_forgotten() -> None:
 
     review(table, [], 1_000)
 
-    assert not table.by_uid
+    assert not table.in_use
 
 
 def test_only_a_queue_without_messages_and_traffic_gives_up_its_place() -> None:
@@ -157,8 +157,8 @@ def test_sizes_count_attributes_and_bytes() -> None:
 
     stats = table.meet(queue)
     assert stats.sent == 5
-    assert stats.size_total == 1 + 1_024 + 1_025 + 2 + 1 + len("nameStringvalue")
-    assert (stats.sizes[0], stats.sizes[1], stats.sizes[10], stats.sizes[11]) == (1, 1, 1, 1)
+    assert stats.sizes.total == 1 + 1_024 + 1_025 + 2 + 1 + len("nameStringvalue")
+    assert stats.sizes.counts == [4, 1, 0, 0, 0, 0, 0]
 
 
 def test_dead_letters_and_moved_messages_are_told_apart() -> None:
