@@ -52,14 +52,8 @@ class QueueStats:
         self.send_times, self.receive_times, self.delete_times = CallTimes(), CallTimes(), CallTimes()
         """Durations of successful calls, a batch being one call: from when the queue is resolved to when the answer is
         known. A receive counts only if it found messages, and without the wait of its long poll."""
-        self.histograms = (
-            self.waits,
-            self.processing,
-            self.sizes,
-            self.send_times,
-            self.receive_times,
-            self.delete_times,
-        )
+        times = self.send_times, self.receive_times, self.delete_times
+        self.histograms = self.waits, self.processing, self.sizes, *times
 
     @property
     def first_receives(self) -> int:

@@ -154,7 +154,7 @@ def test_pending_values_are_bounded_if_nobody_reads() -> None:
 def test_the_metrics_pass_every_event_on(event: str) -> None:
     listener, other = NodeMetrics().listener, MagicMock()
     listener.forward_to(other)
-    values = {"count": 1, "until_ms": 1, "is_from_store": False}
+    values = {"count": 1, "until_ms": 1, "is_from_store": False, "received": []}
     parameters = list(inspect.signature(getattr(EventListener, event)).parameters)[1:]
     named = {name: values.get(name, MagicMock()) for name in parameters}
     for name in named.keys() & {"queue", "source", "target"}:
