@@ -245,7 +245,7 @@ class Copy(msgspec.Struct, frozen=True, gc=False):
     """If another attempt at the call had stored this copy, the address of the publish that it names."""
 
 
-class Published(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+class Published(msgspec.Struct, frozen=True, gc=False):
     """Records an acknowledged publish. A duplicate has the id and the sequence of the first, and no copies."""
 
     notification: Notification

@@ -19,33 +19,30 @@ from cqs.service.topics import notification_rules
 from cqs.service.topics.recipient import Recipient
 
 
-class Envelope(msgspec.Struct, eq=False, kw_only=True):
+class Envelope(msgspec.Struct, eq=False):
     """A published message on its way to its recipients. It builds the copy for each, and collects what became of them.
     `base_url` is the server's URL, and `producer` chooses the shard in each queue."""
 
     notification: Notification
     recipients: Sequence[Recipient] = ()
-    message_id: str = ""
-    sequence: int = 0
     base_url: str = ""
     producer: str = ""
     invocation: Invocation | None = None
-    copies: list[Copy] = []
     errors: list[Exception] = []
     """Why copies could not be stored. The messages of one call share this list, since they fail together."""
     raw_size: int = 0
     wrapped_size: int = 0
-    """About how many bytes a copy has in each form."""
+    message_id: str = ""
+    sequence: int = 0
+    is_duplicate: bool = False
+    copies: list[Copy] = []
     _raw_md5: bytes = b""
     _start: tuple[str, Callable[[str], bytes]] | None = None
 
-    def build_versions(self) -> dict[str, Envelope]:
-        """Returns an envelope for each protocol that has a text of its own. They share `copies` and `errors`."""
-        texts = {name: replace(self.notification, message=text) for name, text in self.notification.texts.items()}
-        return {
-            name: replace(self, notification=one, raw_size=notification_rules.measure(one))
-            for name, one in texts.items()
-        }
+    def with_text(self, text: str) -> Envelope:
+        """Returns the envelope for a protocol that has a text of its own. It shares `copies` and `errors`."""
+        notification = replace(self.notification, message=text)
+        return replace(self, notification=notification, raw_size=notification_rules.measure(notification))
 
     def list_members(self, topic_arn: str, timestamp: str) -> dict[str, str]:
         """Returns the members of the JSON envelope that come before the signature."""

@@ -35,7 +35,7 @@ from cqs.model.topic import Copy, CopyOutcome, Subscription, Topic
 from cqs.service import send
 from cqs.service.engine import Engine
 from cqs.service.message_rules import MessageInput
-from cqs.service.topics import kept
+from cqs.service.topics import admission, kept
 from cqs.service.topics.envelope import Envelope, format_time
 from cqs.service.topics.recipient import Recipient
 from cqs.service.topics.registry import CompiledTopic
@@ -71,11 +71,11 @@ _Batch = tuple[_Offer, Queue, dict[Envelope, MessageInput]]
 """Checked copies of an offer, which are stored together."""
 
 
-@dataclass(eq=False, kw_only=True, slots=True)
+@dataclass(eq=False, slots=True)
 class FanOut:
     """Delivers published messages, and adds each outcome to the `copies` or the `errors` of its envelope. The errors
-    are ServiceUnavailable, StoreUnavailable and OutcomeUnknown. With `repeats_until_s`, a copy whose queue is behind is
-    sent again until that time of the monotonic clock (see `admission`)."""
+    are ServiceUnavailable, StoreUnavailable and OutcomeUnknown. A FIFO topic sends a copy again for a while if its
+    queue is behind (see `admission`)."""
 
     engine: Engine
     compiled: CompiledTopic
@@ -83,15 +83,17 @@ class FanOut:
     is_retry: bool = False
     is_encrypted: bool = False
     """Whether the messages come from a queue in which they were encrypted."""
-    repeats_until_s: float | None = None
+    _repeats_until_s: float = field(default=0, init=False)
     _accepted: dict[tuple[Settings, bool], set[Envelope]] = field(default_factory=dict, init=False)
     """The messages that plain queues with certain settings take, raw or not, so that each is checked once."""
 
     async def run(self, envelopes: Sequence[Envelope], call_count: int) -> None:
         """Sends the messages of that many calls. A call that has failed takes no part in later portions."""
+        if self.compiled.is_fifo:
+            self._repeats_until_s = self.engine.clock.monotonic_s() + admission.REPEAT_S_MAX
         parts: dict[Recipient, list[Envelope]] = defaultdict(list)
         for envelope in envelopes:
-            versions = envelope.build_versions() if envelope.notification.texts else {}
+            versions = {protocol: envelope.with_text(text) for protocol, text in envelope.notification.texts.items()}
             for recipient in envelope.recipients:
                 parts[recipient].append(versions.get(recipient.subscription.protocol, envelope))
         if wrapped := {one: None for recipient, own in parts.items() if not recipient.is_raw for one in own}:
@@ -123,15 +125,13 @@ class FanOut:
 
     async def _wrap(self, envelopes: Iterable[Envelope]) -> None:
         """Encodes the JSON envelopes, which a standard topic signs."""
-        engine, topic = self.engine, self.compiled.topic
+        engine, topic, stand_in_url = self.engine, self.compiled.topic, self.engine.tuning.certificate_base_url
         arn, timestamp = topic.arn, format_time(engine.clock.now_ms())
         for base_url, own in _group_by(envelopes, "base_url").items():
             members = [one.list_members(arn, timestamp) for one in own]
             if not self.compiled.is_fifo:
                 try:
-                    signed = await engine.signing_keys.sign(
-                        topic, members, base_url, engine.tuning.certificate_base_url
-                    )
+                    signed = await engine.signing_keys.sign(topic, members, base_url, stand_in_url)
                 except Exception as error:
                     _fail(own, error)
                     continue
@@ -190,10 +190,10 @@ class FanOut:
             attempt = partial(
                 send.send_batch, engine, queue, given, sender_id, producer, needs_check=False, may_overfill=True
             )
+        if self.compiled.is_fifo:
+            attempt = partial(self.compiled.admission.send, attempt, engine.clock, self._repeats_until_s)
         try:
-            until_s = self.repeats_until_s
-            sending = attempt() if until_s is None else self.compiled.admission.send(attempt, engine.clock, until_s)
-            results = iter(await sending)
+            results = iter(await attempt())
         except Exception as error:
             for offer, queue, inputs in batches:
                 if isinstance(error, QueueDoesNotExist) and engine.registry.get(queue.key) != queue:

@@ -37,7 +37,6 @@ from cqs.util.aio import gather_all, run_eagerly
 
 HOLD_S_MAX = 1.0
 """How long a call whose filters are costly may delay the answers to the cheap calls of its group."""
-_Matches = Sequence[Sequence[Recipient]]
 
 
 class Origin(NamedTuple):
@@ -51,11 +50,11 @@ class Origin(NamedTuple):
 
 
 class _Call(msgspec.Struct, eq=False):
-    """Holds one call of a group while it is served. `matches` has the recipients of each message."""
+    """Holds one call of a group while it is served."""
 
-    notifications: Sequence[Notification]
     origin: Origin
-    matches: _Matches = ()
+    is_retry: bool
+    envelopes: list[Envelope] = []
     published: list[Published] = []
     errors: list[Exception] = []
 
@@ -65,7 +64,7 @@ class _Call(msgspec.Struct, eq=False):
         if not isinstance(first, StoreBehind):
             return first
         error: Exception = Overloaded()
-        if any(one.copies for one in self.published) or not all(isinstance(one, StoreBehind) for one in self.errors):
+        if any(one.copies for one in self.envelopes) or not all(isinstance(one, StoreBehind) for one in self.errors):
             error = OutcomeUnknown("Some of the queues are behind, so only the others have got a copy.")
         error.__cause__ = first
         return error
@@ -90,44 +89,55 @@ async def publish_all(
     Nothing of a call was delivered after an error of `notification_rules.check_all`, InvalidParameter for too many
     bytes of copies, or Overloaded. After ServiceUnavailable, StoreUnavailable or OutcomeUnknown some queues may have a
     copy."""
-    calls, everyone = [_Call(*one) for one in publishes], compiled.matcher.everyone
-    for call in calls:
-        try:
-            call.notifications = notification_rules.check_all(compiled.topic, call.notifications)
-            call.matches = [everyone or ()] * len(call.notifications)
-        except SqsError as error:
-            call.errors.append(error)
-    with retries.Attempts(engine, [origin.invocation for _, origin in publishes if origin.invocation]) as attempts:
-        assert len(calls) == 1 or not (attempts.is_retry or compiled.is_fifo)
-        if attempts.earlier:
-            await attempts.earlier.wait()
-        await (_filter_and_serve if everyone is None else _serve)(engine, compiled, calls)
+    calls = [_prepare(compiled, notifications, origin) for notifications, origin in publishes]
+    assert len(calls) == 1 or not (compiled.is_fifo or any([call.is_retry for call in calls]))
+    keys = [origin.invocation.key for _, origin in publishes if origin.invocation]
+    with retries.mark_attempts(engine, keys) as earlier:
+        if earlier and calls[0].is_retry:
+            await earlier.wait()
+        await (_filter_and_serve if compiled.matcher.everyone is None else _serve)(engine, compiled, calls)
     return [call.choose_error() if call.errors else call.published for call in calls]
+
+
+def _prepare(compiled: CompiledTopic, notifications: Sequence[Notification], origin: Origin) -> _Call:
+    """Returns the call with an envelope for each message, or with the error of a rule that it violates."""
+    (_, base_url, producer, invocation), everyone = origin, compiled.matcher.everyone or ()
+    call = _Call(origin, invocation is not None and invocation.is_repeat)
+    try:
+        for number, one in enumerate(notification_rules.check_all(compiled.topic, notifications)):
+            entry, size = invocation and invocation.for_entry(number), notification_rules.measure(one)
+            call.envelopes.append(Envelope(one, everyone, base_url, producer, entry, call.errors, size))
+    except SqsError as error:
+        call.errors.append(error)
+    return call
 
 
 async def _filter_and_serve(engine: Engine, compiled: CompiledTopic, calls: Sequence[_Call]) -> None:
     """Serves the calls that are matched at once, and each costly one when it is matched. A group is answered as a
     whole, so a costly call among others has a time limit. An SDK's retry of it comes alone, and has none."""
-    loop, costly = asyncio.get_running_loop(), {}
-    for call in calls:
-        if not call.errors:
-            matching = run_eagerly(engine.topics.match(compiled, call.notifications), loop)
-            if matching.done() and not matching.exception():
-                call.matches = matching.result()
-            else:
-                costly[call] = matching
-    cheap = [call for call in calls if call not in costly]
+    loop = asyncio.get_running_loop()
+    tasks = {call: run_eagerly(_match(engine, compiled, call), loop) for call in calls}
+    cheap = [call for call in calls if tasks[call].done()]
     limit_s = HOLD_S_MAX if cheap else steps.WAIT_S_MAX if len(calls) > 1 else None
 
-    async def serve_later(call: _Call, matching: Awaitable[_Matches]) -> None:
+    async def serve_later(call: _Call) -> None:
         try:
-            call.matches = await asyncio.wait_for(matching, limit_s)
-        except Exception as error:
-            call.errors.append(Overloaded() if isinstance(error, TimeoutError) else error)
+            await asyncio.wait_for(tasks[call], limit_s)
+        except TimeoutError:
+            call.errors.append(Overloaded())
         await _serve(engine, compiled, [call])
 
-    serving = _serve(engine, compiled, cheap)
-    await (gather_all(serving, *map(serve_later, costly, costly.values(), strict=True)) if costly else serving)
+    serving, costly = _serve(engine, compiled, cheap), [serve_later(call) for call in calls if not tasks[call].done()]
+    await (gather_all(serving, *costly) if costly else serving)
+
+
+async def _match(engine: Engine, compiled: CompiledTopic, call: _Call) -> None:
+    try:
+        matches = await engine.topics.match(compiled, [one.notification for one in call.envelopes])
+        for one, recipients in zip(call.envelopes, matches, strict=True):
+            one.recipients = recipients
+    except Exception as error:
+        call.errors.append(error)
 
 
 async def _serve(engine: Engine, compiled: CompiledTopic, calls: Sequence[_Call]) -> None:
@@ -137,26 +147,42 @@ async def _serve(engine: Engine, compiled: CompiledTopic, calls: Sequence[_Call]
             _check_size(call)
     if not (calls := [call for call in calls if not call.errors]):
         return
-    first = calls[0]
+    envelopes = [one for call in calls for one in call.envelopes]
     try:
         engine.cluster.membership.check()
         if compiled.is_fifo:
-            await _publish_in_order(engine, compiled, first)
-        elif first.origin.invocation and first.origin.invocation.is_repeat:
-            return await _publish_again(engine, compiled, first, first.origin.invocation)
+            await _publish_in_order(engine, compiled, calls[0])
         else:
-            addresses = engine.addresses.take(sum([len(call.notifications) for call in calls]))
+            addresses = engine.addresses.take(len(envelopes))
+            for number, one in enumerate(envelopes if calls[0].is_retry else ()):
+                addresses[number] = await retries.find_address(engine, compiled.topic, one) or addresses[number]
             await _fan_out(engine, compiled, calls, [Claim(address, 0, True) for address in addresses])
     except CqsError as error:
         for call in calls:
             call.errors.append(error)
     for call in calls:
         if not call.errors:
-            engine.listener.published(compiled.topic, call.published)
+            _report(engine, compiled, call)
+
+
+def _report(engine: Engine, compiled: CompiledTopic, call: _Call) -> None:
+    """Notes the results of a call that has succeeded, and tells the listener. On a standard topic, a message of which
+    an earlier attempt has stored every copy does not count as published again."""
+    new = []
+    for one in call.envelopes:
+        result = Published(one.notification, one.message_id, one.sequence, one.is_duplicate, tuple(one.copies))
+        if call.is_retry and not compiled.is_fifo and one.copies and all(copy.origin for copy in one.copies):
+            result = replace(result, message_id=ids.text_of(one.copies[0].origin))
+            engine.listener.publish_replayed(compiled.topic, 1)
+        else:
+            new.append(result)
+        call.published.append(result)
+    if new:
+        engine.listener.published(compiled.topic, new)
 
 
 def _check_size(call: _Call) -> None:
-    size = 0 if call.errors else sum(map(_measure_copies, call.notifications, call.matches, strict=True))
+    size = sum([_measure_copies(one.notification, one.recipients) for one in call.envelopes])
     if size > limits.FAN_OUT_BYTES_MAX:
         reason = f"its copies would have {size} bytes, and one call may make {limits.FAN_OUT_BYTES_MAX}"
         call.errors.append(InvalidParameter("Message too long", reason))
@@ -172,29 +198,11 @@ def _measure_copies(notification: Notification, recipients: Sequence[Recipient])
     return raw_size + (envelope.measure(notification) * wrapped if wrapped else 0)
 
 
-async def _publish_again(engine: Engine, compiled: CompiledTopic, call: _Call, invocation: Invocation) -> None:
-    """Serves an SDK's retry on a standard topic. A message of which every copy was stored before does not count as
-    published again."""
-    topic, claims, new = compiled.topic, [], []
-    for number, own in enumerate(call.matches):
-        address = await retries.find_address(engine, topic, invocation.for_entry(number), own)
-        claims.append(Claim(address or engine.addresses.next(), 0, True))
-    await _fan_out(engine, compiled, [call], claims)
-    for number, one in enumerate(() if call.errors else call.published):
-        if one.copies and all(copy.origin for copy in one.copies):
-            call.published[number] = replace(one, message_id=ids.text_of(one.copies[0].origin))
-            engine.listener.publish_replayed(topic, 1)
-        else:
-            new.append(one)
-    if new:
-        engine.listener.published(topic, new)
-
-
 async def _publish_in_order(engine: Engine, compiled: CompiledTopic, call: _Call) -> None:
     """Publishes to a FIFO topic, leaving out duplicates. A node publishes to a message group one call at a time, so
     that all queues get its messages in the order of their sequence numbers. Calls that overlap on different nodes have
     no order: queues may differ in which comes first."""
-    topic, store, notifications = compiled.topic, engine.store, call.notifications
+    topic, store, notifications = compiled.topic, engine.store, [one.notification for one in call.envelopes]
     window, is_by_group = topic.as_queue(), topic.attributes.get("FifoThroughputScope") == "MessageGroup"
     async with compiled.admission.admit(), AsyncExitStack() as locks:
         admitted_s = engine.clock.monotonic_s()
@@ -210,7 +218,7 @@ async def _publish_in_order(engine: Engine, compiled: CompiledTopic, call: _Call
         claims = await store.claim(window, wanted, limits.DEDUP_WINDOW_MS)
         unconfirmed = [claim.address for claim in claims if claim.is_new]
         try:
-            await _fan_out(engine, compiled, [call], claims, engine.clock.monotonic_s() + admission.REPEAT_S_MAX)
+            await _fan_out(engine, compiled, [call], claims)
             if unconfirmed and not call.errors:
                 with after_a_write(
                     "The message was delivered, but the deduplication id could not be recorded. Publishing "
@@ -224,41 +232,13 @@ async def _publish_in_order(engine: Engine, compiled: CompiledTopic, call: _Call
                     await store.release(window, unconfirmed)
 
 
-async def _fan_out(
-    engine: Engine,
-    compiled: CompiledTopic,
-    calls: Sequence[_Call],
-    claims: Sequence[Claim],
-    repeats_until_s: float | None = None,
-) -> None:
-    """Delivers the messages whose claims are new, and notes the outcomes in their calls. `claims` has one for each
-    message of each call."""
-    entries = [(call, number) for call in calls for number in range(len(call.notifications))]
-    message_ids, envelopes = ids.texts_of([claim.address for claim in claims]), []
-    for (call, number), claim, message_id in zip(entries, claims, message_ids, strict=True):
-        notification, (_, base_url, producer, invocation) = call.notifications[number], call.origin
-        one = Envelope(
-            notification=notification,
-            recipients=call.matches[number] if claim.is_new else (),
-            message_id=message_id,
-            sequence=claim.sequence,
-            base_url=base_url,
-            producer=producer,
-            invocation=invocation and replace(invocation.for_entry(number), origin=claim.address),
-            errors=call.errors,
-            raw_size=notification_rules.measure(notification),
-        )
-        envelopes.append(one)
-    mode, _, _, invocation = calls[0].origin
-    is_retry = invocation is not None and invocation.is_repeat
-    fan_out = FanOut(engine=engine, compiled=compiled, mode=mode, is_retry=is_retry, repeats_until_s=repeats_until_s)
-    await fan_out.run(envelopes, len(calls))
-    for (call, _), claim, one in zip(entries, claims, envelopes, strict=True):
-        published = Published(
-            notification=one.notification,
-            message_id=one.message_id,
-            sequence=one.sequence,
-            is_duplicate=not claim.is_new,
-            copies=tuple(one.copies),
-        )
-        call.published.append(published)
+def _fan_out(
+    engine: Engine, compiled: CompiledTopic, calls: Sequence[_Call], claims: Sequence[Claim]
+) -> Awaitable[None]:
+    """Gives each message of the calls the identity of its claim, and delivers those whose claims are new."""
+    envelopes = [one for call in calls for one in call.envelopes]
+    for one, claim, text in zip(envelopes, claims, ids.texts_of([claim.address for claim in claims]), strict=True):
+        one.message_id, one.sequence, one.is_duplicate = text, claim.sequence, not claim.is_new
+        one.invocation = one.invocation and replace(one.invocation, origin=claim.address)
+    fan_out = FanOut(engine, compiled, calls[0].origin.mode, is_retry=calls[0].is_retry)
+    return fan_out.run([one for one in envelopes if not one.is_duplicate], len(calls))

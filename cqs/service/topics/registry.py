@@ -42,7 +42,7 @@ class CompiledTopic:
     def __init__(self, topic: Topic) -> None:
         self.topic, self.is_fifo = topic, topic.is_fifo
         self.copy_bytes_max = 7 * topic.message_size_max * len(topic.subscriptions)
-        """More than the copies of any call have: in an envelope, each byte of a message may take six."""
+        """More bytes than the copies of any call count as: in an envelope, each byte of a message may take six."""
         self.logged: set[str] = set()
         """The subscriptions whose queue was logged as not taking a message."""
         self.admission = Admission()
@@ -95,8 +95,8 @@ class TopicRegistry:
             return await self._load(key)
 
     async def match(self, compiled: CompiledTopic, notifications: Sequence[Notification]) -> list[list[Recipient]]:
-        """Returns the recipients of each checked message. A topic's costly messages are matched one call at a
-        time, and hold up nothing else. Raises Overloaded if too many are waiting."""
+        """Returns the recipients of each checked message. A topic's costly messages are matched one call at a time,
+        and hold up nothing else. Raises Overloaded if too many are waiting."""
         return await self._matching.run(compiled.topic.key, compiled.matcher.match(notifications))
 
     async def edit(self, key: TopicName, change: Callable[[Topic | None], Topic | None]) -> Topic | None:

@@ -10,49 +10,44 @@ The id is not derived from the invocation, since a program may send one invocati
 """
 
 import asyncio
-from collections.abc import Sequence
-from typing import Self
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 
-from cqs.model.invocation import Invocation
 from cqs.model.queue import Queue, name_of_arn
 from cqs.model.topic import Subscription, Topic
 from cqs.service import send
 from cqs.service.engine import Engine
 from cqs.service.topics import kept
-from cqs.service.topics.recipient import Recipient
+from cqs.service.topics.envelope import Envelope
 from cqs.service.webhooks import backlog
 
 ASKED_MAX = 16
 """How many of a message's subscriptions are asked. The first ones get their copies first."""
 
 
-class Attempts:
-    """Marks the calls of a group as under way on this node, during a `with` block. A retry must wait for `earlier`, the
-    end of the attempt before it. It could otherwise reach a queue ahead of the first attempt, which always stores its
-    copy."""
-
-    def __init__(self, engine: Engine, invocations: Sequence[Invocation]) -> None:
-        self._ends, self._ended = engine.topics.attempt_ends, asyncio.Event()
-        self._keys = [one.key for one in invocations]
-        self.is_retry = any([one.attempt > 1 for one in invocations])
-        self.earlier = self._ends.get(self._keys[0]) if self.is_retry else None
-
-    def __enter__(self) -> Self:
-        self._ends.update(dict.fromkeys(self._keys, self._ended))
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self._ended.set()
-        for key in self._keys:
-            if self._ends.get(key) is self._ended:
-                del self._ends[key]
+@contextmanager
+def mark_attempts(engine: Engine, keys: Sequence[bytes]) -> Iterator[asyncio.Event | None]:
+    """Marks the calls with these invocation keys as under way on this node. Yields the end of the attempt before the
+    first, if that is under way too. A retry must wait for it, or it could reach a queue ahead of the first attempt,
+    which always stores its copy."""
+    ends, ended = engine.topics.attempt_ends, asyncio.Event()
+    earlier = ends.get(keys[0]) if keys else None
+    ends.update(dict.fromkeys(keys, ended))
+    try:
+        yield earlier
+    finally:
+        ended.set()
+        for key in keys:
+            if ends.get(key) is ended:
+                del ends[key]
 
 
-async def find_address(engine: Engine, topic: Topic, invocation: Invocation, matches: Sequence[Recipient]) -> int:
-    """Returns the address under which another attempt has published this message, or 0."""
-    for recipient in matches[:ASKED_MAX]:
+async def find_address(engine: Engine, topic: Topic, envelope: Envelope) -> int:
+    """Returns the address under which another attempt has published this message of a retry, or 0."""
+    assert envelope.invocation is not None
+    for recipient in envelope.recipients[:ASKED_MAX]:
         for queue in _list_queues(engine, topic, recipient.subscription):
-            if address := await send.find_origin(engine, queue, recipient.identify_copy(invocation)):
+            if address := await send.find_origin(engine, queue, recipient.identify_copy(envelope.invocation)):
                 return address
     return 0
 
