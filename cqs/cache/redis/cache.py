@@ -45,7 +45,7 @@ from cqs.cache.interface import (
 )
 from cqs.cache.overflow import Overflow
 from cqs.cache.redis import codec, inspection, keys
-from cqs.cache.redis.inspection import look, peek_page
+from cqs.cache.redis.inspection import look
 from cqs.cache.redis.replies import ConnectionLost, Refused
 from cqs.cache.redis.script import ScriptRunner
 from cqs.cache.redis.scripts import load
@@ -76,11 +76,10 @@ _EPOCH_BITS = 53
 
 _pages = partial(batched, n=ENTRIES_MAX)
 
-_FORGET_TAKES, _LOCK = map(load, ("forget_takes", "lock"))
+_FORGET_TAKES, _LOCK, _TAKE_CHOSEN = map(load, ("forget_takes", "lock", "take_chosen"))
 _BEGIN_FILL, _FILL, _PUT, _TAKE, _HIDE, _ADOPT = map(load, ("begin_fill", "fill", "put", "take", "hide", "adopt"))
-_TAKE_CHOSEN = load("take_chosen")
 _FENCE, _GIVE_BACK, _REMOVE, _REVEAL, _REDELAY = map(load, ("fence", "release", "remove", "reveal", "redelay"))
-_SCAN, _BROWSE, _LOOKUP, _DROP, _STATE = map(load, ("scan", "browse", "lookup", "drop", "state"))
+_BROWSE, _LOOKUP, _DROP, _STATE = map(load, ("browse", "lookup", "drop", "state"))
 _VESTING, _NEXT_VESTING, _FIND_READY = map(load, ("vesting", "next_vesting", "find_ready"))
 _VESTING_WAIT, _CONFIGURE, _RESERVE, _POSTPONE = map(load, ("vesting_wait", "configure", "reserve", "postpone"))
 _BACKLOGS, _SCAN_ZONES, _BEGIN_TOP_UP, _REMOVED = map(load, ("backlogs", "scan_zones", "begin_top_up", "removed"))
@@ -322,14 +321,7 @@ class RedisCache:
                     break
 
     async def peek(self, shard: Shard, state: State, after: int | None, limit: int) -> Page:
-        async def scan(cursor: bytes) -> tuple[bytes, list[bytes]]:
-            reply = await self._run(_SCAN, shard, state, cursor, ENTRIES_MAX)
-            return cast("tuple[bytes, list[bytes]]", reply)
-
-        async def look(addresses: Sequence[int]) -> list[Entry | None]:
-            return await self.lookup(shard, addresses)
-
-        return await peek_page(scan, look, state, after, limit)
+        return await inspection.peek_page(self.scripts, shard, partial(self.lookup, shard), state, after, limit)
 
     async def browse(self, shard: Shard, state: State, after: int | None, limit: int) -> Page:
         words = (*inspection.decode_cursor(after), min(limit, BROWSED_MAX))

@@ -86,7 +86,7 @@ class Connection:
         self._grace_checks = round(CHECKS_PER_TIMEOUT * grace_s / timeout_s)
         self._on_push = on_push
         self._driver: Driver | None = None
-        self._is_ready = self._is_closed = self._is_watching = False
+        self.is_connected = self.is_closed = self._is_watching = False
         self._out: list[bytes] = []
         self._pending: deque[tuple[asyncio.Future[Reply], float]] = deque()
         """The calls that wait for an answer, each with the time at which it was made."""
@@ -103,17 +103,9 @@ class Connection:
         """Number of connections that were lost or given up."""
 
     @property
-    def is_connected(self) -> bool:
-        return self._is_ready
-
-    @property
-    def is_closed(self) -> bool:
-        return self._is_closed
-
-    @property
     def is_silent(self) -> bool:
         """Whether the connection is kept although the server has not answered for `timeout_s`."""
-        return self._is_ready and self._silent_checks >= CHECKS_PER_TIMEOUT
+        return self.is_connected and self._silent_checks >= CHECKS_PER_TIMEOUT
 
     @property
     def is_behind(self) -> bool:
@@ -126,7 +118,7 @@ class Connection:
     @property
     def is_refused(self) -> bool:
         """Whether there is no connection although the server was reached."""
-        return self._is_refused and not self._is_ready
+        return self._is_refused and not self.is_connected
 
     @property
     def reason(self) -> str:
@@ -143,7 +135,7 @@ class Connection:
         """Waits up to `timeout_s` for a connection; whether there is one."""
         with contextlib.suppress(TimeoutError):
             await asyncio.wait_for(self._gained.wait(), timeout_s)
-        return self._is_ready
+        return self.is_connected
 
     async def start(self) -> None:
         """Connects, and reconnects in the background until closed. Returns when connected or after one attempt."""
@@ -154,7 +146,7 @@ class Connection:
 
     async def close(self) -> None:
         """Closes the connection for good, and fails outstanding calls. Idempotent."""
-        self._is_closed = True
+        self.is_closed = True
         self.give_up("closed")
         self._gained.set()  # Ends the waits in `connected`.
         if self._runner is not None:
@@ -166,7 +158,7 @@ class Connection:
     def call(self, *command: Word, is_greeting: bool = False) -> asyncio.Future[Reply]:
         """Queues a command for the next write; the future gets Redis' reply or CacheUnavailable. Only a greeting may
         use a connection that is not ready yet."""
-        if not self._is_ready and (self._driver is None or not is_greeting):
+        if not self.is_connected and (self._driver is None or not is_greeting):
             raise self.build_error()
         if len(self._pending) >= PENDING_MAX:
             raise NoRoom(f"Redis {self.address} is behind: {PENDING_MAX} calls wait for an answer")
@@ -183,11 +175,11 @@ class Connection:
 
     def _watch(self) -> None:
         """Checks whether the server is silent; repeats while calls wait."""
-        self._is_watching = bool(self._pending) and not self._is_closed
+        self._is_watching = bool(self._pending) and not self.is_closed
         if not self._is_watching:
             return
         self._silent_checks += 1
-        if self._silent_checks >= CHECKS_PER_TIMEOUT + (self._grace_checks if self._is_ready else 0):
+        if self._silent_checks >= CHECKS_PER_TIMEOUT + (self._grace_checks if self.is_connected else 0):
             self._is_watching = False
             self.give_up(f"no answer for {self._timeout_s:.3g} s")
         else:
@@ -246,7 +238,7 @@ class Connection:
     def give_up(self, reason: str, *, is_refused: bool = False) -> None:
         """Closes the connection and opens another; outstanding calls fail. `is_refused`: the server was reached."""
         driver, self._driver = self._driver, None
-        self._is_ready = False
+        self.is_connected = False
         self._gained.clear()
         self._reason, self._is_refused = reason, is_refused
         self.losses += 1
@@ -261,7 +253,7 @@ class Connection:
 
     async def _run(self) -> Sleep:
         """Tries to connect, and waits until that connection is lost."""
-        if self._is_closed:
+        if self.is_closed:
             return DONE
         driver: Driver | None = None
         began_s = self._loop.time()
@@ -314,7 +306,7 @@ class Connection:
             await self._on_ready(partial(self.call, is_greeting=True))
         if self._driver is None:  # It was lost after the greeting's last reply.
             raise ConnectionLost(self._reason)
-        self._is_ready = True
+        self.is_connected = True
         self._gained.set()
 
     async def _select(self, database: int) -> None:

@@ -13,7 +13,7 @@ steps of a few hundred messages so that other calls can run in between; it chang
 
 from collections.abc import Awaitable, Callable, Sequence
 from heapq import nsmallest
-from typing import NamedTuple, cast
+from typing import Any, NamedTuple, cast
 
 from cqs.cache.interface import Counts, Entry, Page, Residency, ShardState, ShardSummary, State
 from cqs.cache.redis.codec import RESIDENCY, decode_address, decode_entry, decode_overflow, encode_address
@@ -22,7 +22,8 @@ from cqs.cache.redis.scripts import load
 from cqs.cache.redis.shard_scripts import ShardScripts
 from cqs.model.sharding.shard import Shard
 
-_SURVEY = load("survey")
+SCANNED_MAX = 500
+_SURVEY, _SCAN = load("survey"), load("scan")
 _ABSENT = ShardSummary(ShardState(Residency.ABSENT, 0), Counts())
 
 
@@ -31,26 +32,26 @@ async def look(scripts: ShardScripts, shards: Sequence[Shard], capacity: int | N
     return [_decode_summary(words, capacity) for words in await scripts.run_on_server(_SURVEY, shards)]
 
 
-def _decode_summary(words: list[bytes | int], capacity: int | None) -> ShardSummary:
+def _decode_summary(words: list[Any], capacity: int | None) -> ShardSummary:
     if not words:
         return _ABSENT
     residency, epoch, paced, *numbers = words
     ready, in_flight, delayed, groups, noisy, oldest, head, standing, tenants, zones, *overflow = numbers
-    is_ready = RESIDENCY[cast(bytes, residency)] is Residency.READY
+    is_ready = RESIDENCY[residency] is Residency.READY
     summary = ShardSummary(
-        ShardState(RESIDENCY[cast(bytes, residency)], int(epoch)),
+        ShardState(RESIDENCY[residency], int(epoch)),
         Counts(
-            ready=cast(int, ready),
-            in_flight=cast(int, in_flight),
-            delayed=cast(int, delayed),
+            ready=ready,
+            in_flight=in_flight,
+            delayed=delayed,
             oldest_ms=int(oldest) if oldest else None,
             head_ms=int(head) if head else None,
-            groups_in_flight=cast(int, groups),
-            noisy_groups=cast(int, noisy),
-            ready_tenants=cast(int, tenants),
-            ready_zones=cast(int, zones),
+            groups_in_flight=groups,
+            noisy_groups=noisy,
+            ready_tenants=tenants,
+            ready_zones=zones,
         ),
-        stranded=max(0, cast(int, ready) - cast(int, standing)) if is_ready else 0,
+        stranded=max(0, ready - standing) if is_ready else 0,
         paced_us=int(paced or 0),
     )
     return summary.with_overflow(decode_overflow(overflow[0]), capacity, int(overflow[1])) if overflow else summary
@@ -98,19 +99,19 @@ def decode_page(reply: Reply) -> Page:
 
 
 async def peek_page(
-    scan: Callable[[bytes], Awaitable[tuple[bytes, list[bytes]]]],
+    scripts: ShardScripts,
+    shard: Shard,
     look: Callable[[Sequence[int]], Awaitable[list[Entry | None]]],
     state: State,
     after: int | None,
     limit: int,
 ) -> Page:
-    """Returns the first `limit` messages in that state above `after`. `scan` returns the next cursor and the addresses
-    found from a cursor on; b"0" starts and ends the scan."""
+    """Returns the first `limit` messages in that state above `after`. `look` is `QueueCache.lookup`."""
     above = b"" if after is None else encode_address(after)
     found: list[bytes] = []
     cursor = b"0"
     while True:
-        cursor, words = await scan(cursor)
+        cursor, words = await scripts.run(_SCAN, shard, state, cursor, SCANNED_MAX)
         found = nsmallest(limit + 1, {word for word in words if word > above}.union(found))
         if cursor == b"0":
             break
