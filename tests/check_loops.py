@@ -49,8 +49,8 @@ EXEMPT = {
     # They are the server's start, terms or stop.
     "admin/state/pending.py:end",
     "cqs/api/http/connections.py:drain",
-    "cqs/api/http/fast_path.py:stop",
     "cqs/api/http/router.py:_shut_down",
+    "cqs/api/http/server.py:_stop_calls",
     "cqs/node/bootstrap.py:_join",
     "cqs/node/bootstrap.py:_read_queues",
     "cqs/store/backend.py:_refuse_outdated",

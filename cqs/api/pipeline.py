@@ -17,7 +17,7 @@ those that arrive meanwhile: they would share a request to the store anyway, and
 The checks and rules are those of the dispatcher and the actions. The dispatcher takes over a group that breaks a rule
 or must wait, and a receive that finds nothing or finds the server behind. On one server, a long poll first waits here
 for a moment (`parking`). So only the dispatcher has deadlines and the texts of errors, and both ways give the same
-responses (`tests/protocol/test_fast_path.py`).
+responses (`tests/protocol/test_pipeline.py`).
 
 A group also goes on in the dispatcher if a bug raises while it is prepared; that is counted and logged. Preparing
 stores and takes nothing, and a group that has been started is never handed over for an unexpected error, so no call is

@@ -104,7 +104,7 @@ async def test_crowd_gets_all_messages_in_one_round(store_flags: list[str], size
             await client.check_one_round_delivers_all(size, consumers)
 
 
-@pytest.mark.parametrize("query", ["", "?a=b"], ids=["fast path", "aiohttp"])
+@pytest.mark.parametrize("query", ["", "?a=b"], ids=["simple head", "other head"])
 async def test_answer_memory_holds_over_tls_with_slow_clients_that_stay_connected(tmp_path: Path, query: str) -> None:
     make_certificate(tmp_path)
     flags = "--data-dir", str(tmp_path), "--body-memory", "0", "--answer-memory", "64MB"

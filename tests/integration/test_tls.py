@@ -227,7 +227,7 @@ def test_commands_trust_the_authority_that_is_named(server: Served, folder: Path
     assert "no certificates that can be used" in ls(AWS_CA_BUNDLE=str(folder / "none.pem")).stderr
 
 
-@pytest.mark.parametrize("target", ["/", "/?a=b"], ids=["fast path", "aiohttp"])
+@pytest.mark.parametrize("target", ["/", "/?a=b"], ids=["simple head", "other head"])
 @pytest.mark.extended
 def test_messages_return_if_their_client_leaves_in_the_middle_of_the_answer(folder: Path, target: str) -> None:
     def call(action: str, **members: object) -> http.client.HTTPResponse:

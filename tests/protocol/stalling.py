@@ -1,12 +1,8 @@
-"""Holds calls up in the store or at admission, and runs a test on both lanes."""
+"""Holds calls up in the store or at admission."""
 
 import asyncio
 
-import pytest
-
 from cqs.util.fair_semaphore import Permit
-
-BOTH_LANES = pytest.mark.parametrize("is_fast", [True, False])
 
 
 def stall(backend, name, is_affected=lambda _: True):

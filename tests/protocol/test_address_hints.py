@@ -86,11 +86,10 @@ async def test_a_hint_tells_nothing_of_a_queue_that_the_caller_may_not_use(mode)
     assert await ask("shop", ".fifo") == await ask("shop", "-missing")
 
 
-@pytest.mark.parametrize("is_fast", [True, False])
-async def test_tls_to_a_plain_port_is_logged_a_few_times(is_fast):
+async def test_tls_to_a_plain_port_is_logged_a_few_times():
     world, context = await make_world(), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 
-    async with world.listening(is_fast=is_fast) as door:
+    async with world.listening() as door:
         with capture_logs() as lines:
             for _ in range(LINES_AT_ONCE + 2):
                 with pytest.raises(ssl.SSLError):

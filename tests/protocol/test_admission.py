@@ -14,7 +14,7 @@ from cqs.model.limits import MESSAGE_SIZE_MAX
 from cqs.service.topics import fan_out
 from cqs.util.coalescer import BYTES_MAX
 from cqs.util.fair_semaphore import FairSemaphore
-from tests.protocol.stalling import BOTH_LANES, occupy, stall
+from tests.protocol.stalling import occupy, stall
 from tests.protocol.wire import wire
 from tests.protocol.world import FIFO, STANDARD, json_request, make_world, read_answer, until_waiting
 from tests.support.engine import make_bench
@@ -236,12 +236,11 @@ async def test_peek_at_kept_copies_waits_for_room(world):
     await peek
 
 
-@BOTH_LANES
-async def test_receive_whose_client_left_while_it_waited_takes_nothing(world, is_fast):
+async def test_receive_whose_client_left_while_it_waited_takes_nothing(world):
     admission = world.dispatcher.admission
     await world.bench.send(world.standard, "one")
     permit, before = occupy(admission.answers), world.state()
-    async with world.listening(is_fast=is_fast) as door:
+    async with world.listening() as door:
         _, writer = await door.connect()
         writer.write(RECEIVE_TEN)
         await eventually(lambda: admission.waiting_count == 1)
@@ -253,10 +252,9 @@ async def test_receive_whose_client_left_while_it_waited_takes_nothing(world, is
     assert world.state() == before
 
 
-@BOTH_LANES
-async def test_clients_that_do_not_read_lose_their_room_and_their_messages_to_one_that_waits(world, is_fast):
+async def test_clients_that_do_not_read_lose_their_room_and_their_messages_to_one_that_waits(world):
     await world.bench.send(world.standard, *[LARGE] * 130)
-    async with world.listening(is_fast=is_fast) as door:
+    async with world.listening() as door:
         connections, clients = door.app.connections, [await door.connect() for _ in range(13)]
         for _, writer in clients[:12]:
             writer.write(RECEIVE_TEN)

@@ -1,4 +1,4 @@
-"""How connections begin and end, on both event loops and every lane, with and without TLS."""
+"""How connections begin and end, on both event loops, with and without TLS, and also through a standby."""
 
 import asyncio
 import functools
@@ -40,7 +40,7 @@ RECEIVE = wire(json_request("ReceiveMessage", json.dumps({"QueueUrl": STANDARD})
 LARGE = "." * 1_000_000
 BUFFER = 16_384
 KEY = b"key"
-ALWAYS = ("uvloop", "fast", True), ("uvloop", "standby", True), ("uvloop", "pipeline", False)
+ALWAYS = ("uvloop", "direct", True), ("uvloop", "standby", True), ("uvloop", "pipeline", False)
 
 
 class Scene:
@@ -62,9 +62,9 @@ class Scene:
         host = Host(KEY, lambda: fingerprint, lambda: True)
         dispatcher = self.world.dispatcher if self.lane == "pipeline" else self
         site = Site(dispatcher, lambda: self.why_not_ready, is_shedding=lambda: self.is_shedding)
-        await self.listen(HttpServer(site, host=host, is_fast=self.lane != "aiohttp"))
-        if self.lane.startswith("standby"):
-            await self.listen(HttpServer(Site(await self.build_standby()), is_fast=self.lane == "standby"))
+        await self.listen(HttpServer(site, host=host))
+        if self.lane == "standby":
+            await self.listen(HttpServer(Site(await self.build_standby())))
 
     async def listen(self, server):
         listener = socket.create_server(("127.0.0.1", 0))
@@ -153,7 +153,7 @@ def on_lanes(*lanes):
     return decorate
 
 
-everywhere = on_lanes("fast", "aiohttp", "standby", "standby-aiohttp")
+everywhere = on_lanes("direct", "standby")
 
 
 async def read_all(client, pause_s=0.0):
@@ -234,7 +234,7 @@ async def test_a_server_that_stops_waits_for_a_slow_reader(scene):
     assert read_body(await reading)["Messages"][0]["Body"] == LARGE[:200_000]
 
 
-@on_lanes("fast", "aiohttp", "standby")
+@on_lanes("direct", "standby")
 async def test_a_client_that_never_reads_the_end_of_its_last_answer_is_cut_off(scene):
     await scene.world.bench.send(scene.world.standard, LARGE[:90_000])
     await scene.connect(RECEIVE.replace(b"\r\n", b"\r\nConnection: close\r\n", 1))
@@ -247,7 +247,7 @@ async def test_a_client_that_never_reads_the_end_of_its_last_answer_is_cut_off(s
     assert connections.unread.aborted_count == 1
 
 
-@on_lanes("fast", "aiohttp")
+@on_lanes("direct")
 async def test_an_answer_whose_write_fails_is_not_delivered(scene):
     await scene.world.bench.send(scene.world.standard, "hello")
     scene.before_answer = functools.partial(reset, await scene.connect(RECEIVE))
@@ -344,7 +344,7 @@ async def test_messages_that_go_back_after_a_half_close_are_not_also_sent(scene)
     assert b"hello" not in await read_all(client)
 
 
-@on_lanes("pipeline", "fast", "aiohttp", "standby", "standby-aiohttp")
+@on_lanes("pipeline", "direct", "standby")
 async def test_receivers_that_closed_during_a_stall_take_nothing(scene):
     """The server stalls while this coroutine does not yield."""
 
@@ -371,7 +371,7 @@ async def test_receivers_that_closed_during_a_stall_take_nothing(scene):
                 assert b"Messages" not in await read_all(client)
 
 
-@on_lanes("fast", "aiohttp")
+@on_lanes("direct")
 async def test_messages_go_back_if_their_client_closed_during_a_stall_after_the_take(scene):
     await scene.world.bench.send(scene.world.standard, "hello")
     scene.before_answer = functools.partial(shut_down, await scene.connect(RECEIVE))
@@ -399,7 +399,7 @@ async def test_an_empty_line_between_requests_does_not_begin_a_request(scene):
         assert await read_status(client) == 200
 
 
-@on_lanes("fast")
+@on_lanes("direct")
 async def test_bytes_that_are_neither_http_nor_tls_end_the_connection(scene):
     client = await scene.connect(PROBE)
     assert await read_status(client) == 200
@@ -419,7 +419,7 @@ async def test_http_10_gets_no_interim_response(scene):
     assert (await read_all(client)).split()[1] == b"200"
 
 
-@on_lanes("fast", "aiohttp")
+@on_lanes("direct")
 async def test_only_a_server_that_cannot_serve_closes_after_a_503(scene):
     errors = [ServiceUnavailable(), NotServing("It stands by."), ServiceUnavailable()]
 
@@ -439,7 +439,7 @@ async def test_only_a_server_that_cannot_serve_closes_after_a_503(scene):
     assert [(one[:12], one.count(b"Connection: close")) for one in answers] == [(b"HTTP/1.1 503", 1)] * 2
 
 
-@on_lanes("fast", "aiohttp")
+@on_lanes("direct")
 async def test_a_node_that_sheds_its_clients_serves_a_call_and_then_closes(scene):
     scene.is_shedding = True
 

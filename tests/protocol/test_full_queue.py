@@ -16,16 +16,15 @@ async def post(door, action, **members):
     )
 
 
-@pytest.mark.parametrize("is_fast", [True, False])
 @pytest.mark.parametrize("url", [STANDARD, FIFO])
-async def test_a_full_queue_answers_over_limit(url, is_fast):
+async def test_a_full_queue_answers_over_limit(url):
     world = await make_world()
     await tags.tag(world.bench.engine, world.fifo if url == FIFO else world.standard, {"cqs:max-messages": "2"})
 
     def build(body):
         return {"MessageBody": body} | ({"MessageGroupId": "g", "MessageDeduplicationId": body} if url == FIFO else {})
 
-    async with world.listening(is_fast=is_fast) as door:
+    async with world.listening() as door:
         first = await post(door, "SendMessage", QueueUrl=url, **build("a"))
         batch = await post(door, "SendMessageBatch", QueueUrl=url, Entries=[{"Id": n, **build(n)} for n in "bc"])
         last = await post(door, "SendMessage", QueueUrl=url, **build("d"))

@@ -11,7 +11,6 @@ from cqs.api.http.limits import HttpLimits
 from cqs.api.http.server import HttpServer
 from cqs.api.http.site import Site
 from tests.protocol.world import make_world, read_answer
-from tests.support.waiting import eventually
 
 GET = b"GET %s HTTP/1.1\r\nHost: a\r\n\r\n"
 
@@ -139,10 +138,11 @@ async def test_a_body_that_arrives_after_the_stop_has_begun_is_read(target: byte
 
     world, console, body = await make_world(), web.Application(), b"Action=ListQueues"
     console.router.add_post("/ADMIN", echo)
-    async with world.listening(is_fast=False, mounts={"/ADMIN": console}) as door:
+    async with world.listening(mounts={"/ADMIN": console}) as door:
         reader, writer = await door.connect()
-        writer.write(b"POST %s HTTP/1.1\r\nHost: a\r\nContent-Length: %d\r\n\r\n" % (target, len(body)))
-        await eventually(lambda: door.app.busy_count == 1)
+        head = b"POST %s HTTP/1.1\r\nHost: a\r\nExpect: 100-continue\r\nContent-Length: %d\r\n\r\n"
+        writer.write(head % (target, len(body)))
+        assert (await read_answer(reader)).status == 100
         stopping = asyncio.create_task(door.app.stop())
         await asyncio.wait([stopping], timeout=0.05)
         writer.write(body)

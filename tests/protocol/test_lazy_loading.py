@@ -1,4 +1,4 @@
-"""Until it has loaded aiohttp and its mounts, a server serves simple calls, and holds all other requests."""
+"""Until it has loaded aiohttp and its mounts, a server serves calls, and holds the requests for pages."""
 
 import asyncio
 
@@ -117,15 +117,23 @@ async def test_a_probe_gets_the_same_answer_before_the_loading_as_after_it(line,
         (b"GET /ready HTTP/1.1\r\nHost: a\r\n\r\n", {"public_troubles": lambda: ["store"]}, 200),
         (b"GET /ready?loaded HTTP/1.1\r\nHost: a\r\n\r\n", {}, 200),
         (b"GET /ready HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\n\r\n", {}, 200),
-        (b"GET /ready HTTP/1.1\r\nHost: a\r\nAuthorization: AWS key:signature\r\n\r\n", {}, 400),
-        (b"GET /ready HTTP/1.1\r\n\r\n", {}, 400),
-        (b"GET /ready HTTP/1.1\r\nHost a\r\n\r\n", {}, 400),
         (HEALTH * 2, {}, 200),
     ],
-    ids=["not ready", "degraded", "query", "body", "a bucket", "no host", "malformed", "pipelined"],
+    ids=["not ready", "degraded", "query", "body", "pipelined"],
 )
 async def test_only_a_plain_probe_of_a_healthy_server_is_answered_before_the_loading(sent, site, status):
     mounts = SlowMounts()
     mounts.may_end.set()
     async with (await make_world()).listening(build_mounts=mounts.build, **EARLY, **site) as door:
         assert ((await door.exchange(sent)).status, mounts.count) == (status, 1)
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [b"Host: a\r\nAuthorization: AWS key:signature\r\n", b"", b"Host a\r\n"],
+    ids=["a bucket", "no host", "malformed"],
+)
+async def test_a_bad_probe_is_refused_before_the_loading(fields):
+    mounts = SlowMounts()
+    async with (await make_world()).listening(build_mounts=mounts.build, **EARLY) as door:
+        assert ((await door.exchange(b"GET /ready HTTP/1.1\r\n%b\r\n" % fields)).status, mounts.count) == (400, 0)

@@ -47,11 +47,10 @@ async def test_message_sent_after_a_poller_left_goes_to_the_next_one() -> None:
     assert (message["Body"], message["Attributes"]["ApproximateReceiveCount"]) == ("hello", "1")
 
 
-@pytest.mark.parametrize("is_fast", [True, False])
-async def test_a_poll_ends_when_its_client_disconnects(is_fast: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_poll_ends_when_its_client_disconnects(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(parameters, "wait_ms", lambda _: 3_600_000)
     world = await make_world(waits=True)
-    async with world.listening(is_fast=is_fast) as door:
+    async with world.listening() as door:
         _, stayed = await door.connect()
         stayed.write(wire_of(POLL))
         await until_waiting(world, 1)

@@ -19,7 +19,6 @@ SMALL = json.dumps({"QueueUrl": STANDARD, "MessageBody": "x" * 10_000}).encode()
 PART = 150_000
 MANY = 20
 HEAD = b"POST / HTTP/1.1\r\nHost: a\r\nX-Amz-Target: AmazonSQS.SendMessage\r\nx-amzn-query-mode: true\r\n"
-BOTH_LANES = pytest.mark.parametrize("is_fast", [True, False])
 
 
 def request(body: bytes) -> bytes:
@@ -58,10 +57,9 @@ def leave(clients: list[Client]) -> None:
         writer.close()
 
 
-@BOTH_LANES
-async def test_slow_clients_make_way_and_are_told_to_come_again(is_fast: bool) -> None:
+async def test_slow_clients_make_way_and_are_told_to_come_again() -> None:
     world = await make_world()
-    async with world.listening(HttpLimits(requests_bytes_max=ROOM, body_grace_s=ANSWER_S_MAX), is_fast=is_fast) as door:
+    async with world.listening(HttpLimits(requests_bytes_max=ROOM, body_grace_s=ANSWER_S_MAX)) as door:
         clients = await crowd(door)
         budget = door.app.budget
         assert 0 < budget.held <= ROOM
@@ -75,10 +73,9 @@ async def test_slow_clients_make_way_and_are_told_to_come_again(is_fast: bool) -
     assert budget.held == 0
 
 
-@BOTH_LANES
-async def test_whole_requests_are_served_beside_a_crowd(is_fast: bool) -> None:
+async def test_whole_requests_are_served_beside_a_crowd() -> None:
     world = await make_world()
-    async with world.listening(HttpLimits(requests_bytes_max=ROOM, body_grace_s=ANSWER_S_MAX), is_fast=is_fast) as door:
+    async with world.listening(HttpLimits(requests_bytes_max=ROOM, body_grace_s=ANSWER_S_MAX)) as door:
         clients = await crowd(door)
 
         answers = [await door.exchange(request(body)) for body in (BODY, SMALL, BODY)]
@@ -87,19 +84,17 @@ async def test_whole_requests_are_served_beside_a_crowd(is_fast: bool) -> None:
         leave(clients)
 
 
-@BOTH_LANES
-async def test_small_requests_are_served_when_there_is_no_room_at_all(is_fast: bool) -> None:
+async def test_small_requests_are_served_when_there_is_no_room_at_all() -> None:
     world = await make_world()
-    async with world.listening(HttpLimits(requests_bytes_max=0), is_fast=is_fast) as door:
+    async with world.listening(HttpLimits(requests_bytes_max=0)) as door:
         large, small = await door.exchange(request(BODY)), await door.exchange(request(SMALL))
 
     assert (large.status, large.code, small.status) == (503, "ServiceUnavailable", 200)
 
 
-@BOTH_LANES
-async def test_requests_that_were_answered_leave_their_room(is_fast: bool) -> None:
+async def test_requests_that_were_answered_leave_their_room() -> None:
     world = await make_world()
-    async with world.listening(HttpLimits(requests_bytes_max=ROOM), is_fast=is_fast) as door:
+    async with world.listening(HttpLimits(requests_bytes_max=ROOM)) as door:
         reader, writer = await door.connect()
         for _ in range(MANY):
             writer.write(request(BODY))

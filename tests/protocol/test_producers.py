@@ -56,7 +56,7 @@ def test_only_a_trusted_proxy_tells_the_clients_address():
     assert "@192.0.2.7#" in name(forwarded, proxies=[ip_network("10.0.0.0/8")])
 
 
-async def test_a_producer_sticks_to_one_shard_in_both_protocols_and_on_both_paths():
+async def test_a_producer_sticks_to_one_shard_in_both_protocols_on_kept_and_closing_connections():
     world = await make_world()
     queue = await world.bench.create("jobs", {"cqs:shards": "4"})
     used = set()

@@ -5,8 +5,6 @@ from contextlib import suppress
 
 import pytest
 
-from cqs.api.http.connection import Connection
-from cqs.api.http.fast_path import FastConnection
 from cqs.api.http.limits import HttpLimits
 from tests.protocol.world import ANSWER_S_MAX, Door, make_world, read_answer
 from tests.support.waiting import eventually
@@ -38,12 +36,9 @@ async def long_after(door: Door, reader: asyncio.StreamReader) -> bytes:
     return end.result()
 
 
-def has_begun(guest: object) -> bool:
-    """Whether a part of a request has arrived."""
-    if isinstance(guest, FastConnection):
-        return guest._size > 0
-    assert isinstance(guest, Connection)
-    return guest._head is not None
+def has_begun(guest) -> bool:
+    """Whether a part of a head has arrived."""
+    return guest._reader is not None
 
 
 async def test_silent_connection_is_closed_without_a_word() -> None:

@@ -72,6 +72,7 @@ async def traced() -> AsyncIterator[Traced]:
         cache=tracing.cache(engine.cache),
         store=tracing.store(engine.store),
         listener=CompositeListener(engine.listener, tracing.listener),
+        tuning=replace(engine.tuning, is_coalescing_on=False),
     )
     await bootstrap.start(engine)
     dispatcher = tracing.dispatcher(
@@ -189,7 +190,7 @@ async def test_loops_beside_the_calls_make_no_spans(traced: Traced) -> None:
 
 
 async def test_calls_of_one_connection_are_traces_of_their_own(traced: Traced) -> None:
-    """The lanes create the contexts in which calls run: nothing may leak from one into the next."""
+    """The connections create the contexts in which calls run: nothing may leak from one into the next."""
     wires = [
         wire_of(json_request("SendMessage", json.dumps({"QueueUrl": STANDARD, "MessageBody": str(place)}).encode()))
         for place in range(8)

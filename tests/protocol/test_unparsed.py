@@ -12,11 +12,10 @@ from tests.support.waiting import eventually
 PIECE = bytes(100_000)
 
 
-@pytest.mark.parametrize("is_fast", [True, False])
-@pytest.mark.parametrize("head", [b"", b"GET * HTTP/1.1\r\nHost: a\r\n\r\n"], ids=["for httptools", "for aiohttp"])
-async def test_error_that_was_answered_is_let_go_of_without_garbage_collection(is_fast: bool, head: bytes) -> None:
+@pytest.mark.parametrize("head", [b"", b"GET * HTTP/1.1\r\nHost: a\r\n\r\n"], ids=["no HTTP", "a bad target"])
+async def test_error_that_was_answered_is_let_go_of_without_garbage_collection(head: bytes) -> None:
     world = await make_world()
-    async with world.listening(is_fast=is_fast) as door:
+    async with world.listening() as door:
         reader, writer = await door.connect()
         with collector_off():
             writer.write(head + PIECE)
@@ -29,7 +28,7 @@ async def test_error_that_was_answered_is_let_go_of_without_garbage_collection(i
 
 async def test_what_is_not_http_behind_a_request_counts_until_it_is_answered_in_its_turn() -> None:
     world = await make_world(waits=True)
-    async with world.listening(is_fast=False) as door:
+    async with world.listening() as door:
         reader, writer = await door.connect()
         writer.write(POLL)
         await until_waiting(world)

@@ -1,19 +1,17 @@
-"""Clients that do not read their responses, over real sockets and on both lanes: buffered data are bounded."""
+"""Clients that do not read their responses, over real sockets: buffered data are bounded."""
 
 import asyncio
 import socket
 import struct
+import weakref
 
 import pytest
 
-from cqs.api.http.connection import Connection
-from cqs.api.http.exchange import Exchange
 from cqs.api.http.limits import HttpLimits
 from cqs.api.http.memory_budget import UNCOUNTED_BYTES
-from tests.protocol.stalling import BOTH_LANES
 from tests.protocol.wire import POLL, PROBE, answer, wire
 from tests.protocol.world import ANSWER_S_MAX, ApiHarness, Door, json_request, make_world, until_waiting
-from tests.support.collector import collector_off, lives
+from tests.support.collector import collector_off
 from tests.support.waiting import eventually
 
 BODY_SIZE = 1_000_000
@@ -47,10 +45,9 @@ def is_stuck(door: Door, count: int) -> bool:
     return sum(guest.unread() > TRANSPORT_HOLDS for guest in door.app.connections) == count
 
 
-@BOTH_LANES
-async def test_deaf_clients_are_cut_off_when_too_much_lies_there(is_fast: bool) -> None:
+async def test_deaf_clients_are_cut_off_when_too_much_lies_there() -> None:
     world = await large()
-    async with world.listening(HttpLimits(responses_bytes_max=0, header_s_max=60.0), is_fast=is_fast) as door:
+    async with world.listening(HttpLimits(responses_bytes_max=0, header_s_max=60.0)) as door:
         clients = [await deaf_client(door) for _ in range(3)]
         await eventually(lambda: is_stuck(door, 3))
 
@@ -62,10 +59,9 @@ async def test_deaf_clients_are_cut_off_when_too_much_lies_there(is_fast: bool) 
             client.close()
 
 
-@BOTH_LANES
-async def test_client_that_reads_slowly_outlasts_the_deadline_of_idle_connections(is_fast: bool) -> None:
+async def test_client_that_reads_slowly_outlasts_the_deadline_of_idle_connections() -> None:
     world = await large()
-    async with world.listening(HttpLimits(idle_s_max=75.0, unread_s_max=100.0), is_fast=is_fast) as door:
+    async with world.listening(HttpLimits(idle_s_max=75.0, unread_s_max=100.0)) as door:
         client = await deaf_client(door)
         await eventually(lambda: is_stuck(door, 1))
 
@@ -77,14 +73,13 @@ async def test_client_that_reads_slowly_outlasts_the_deadline_of_idle_connection
         assert [len(body) > BODY_SIZE for body in bodies] == [True] * REQUESTS
 
 
-@BOTH_LANES
-async def test_deaf_clients_do_not_hold_up_the_end(is_fast: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_deaf_clients_do_not_hold_up_the_end(monkeypatch: pytest.MonkeyPatch) -> None:
     world = await large()
-    async with world.listening(is_fast=is_fast, stop_s_max=0.1) as door:
+    async with world.listening(stop_s_max=0.1) as door:
         client = await deaf_client(door)
         await eventually(lambda: is_stuck(door, 1))
-        stop_handlers = door.app._router.stop
-        monkeypatch.setattr(door.app._router, "stop", lambda _: stop_handlers(3_600.0))
+        stop_handlers = door.app.router.stop
+        monkeypatch.setattr(door.app.router, "stop", lambda _: stop_handlers(3_600.0))
 
         async with asyncio.timeout(ANSWER_S_MAX):
             await door.app.stop()
@@ -95,21 +90,22 @@ async def test_deaf_clients_do_not_hold_up_the_end(is_fast: bool, monkeypatch: p
 
 async def test_answer_to_a_client_that_reset_its_connection_is_let_go_of_without_garbage_collection() -> None:
     world = await large()
-    async with world.listening(is_fast=False) as door:
+    async with world.listening() as door:
         client = await deaf_client(door)
         await eventually(lambda: is_stuck(door, 1))
+        (connection,) = map(weakref.ref, door.app.connections)
         with collector_off():
             client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
             client.close()
             await eventually(lambda: len(door.app.connections) == 0)
 
-            await eventually(lambda: not lives(Exchange))  # The frames that hold the answer refer to it.
+            await eventually(lambda: connection() is None)  # The frames that hold the answer refer to it.
 
 
-async def test_requests_that_wait_behind_another_take_room_in_aiohttps_lane_too() -> None:
+async def test_requests_that_wait_behind_another_take_room() -> None:
     world = await make_world(waits=True)
     behind = wire(json_request("ListQueues", b'{"Pad":"%b"}' % (b"." * 60_000)))
-    async with world.listening(is_fast=False) as door:
+    async with world.listening() as door:
         reader, writer = await door.connect()
         writer.write(POLL)
         await until_waiting(world)
@@ -127,7 +123,7 @@ async def test_requests_that_wait_behind_another_take_room_in_aiohttps_lane_too(
 
 async def test_client_whose_waiting_requests_have_no_room_is_cut_off() -> None:
     world = await make_world(waits=True)
-    async with world.listening(HttpLimits(requests_bytes_max=0), is_fast=False) as door:
+    async with world.listening(HttpLimits(requests_bytes_max=0)) as door:
         reader, writer = await door.connect()
         writer.write(POLL)
         await until_waiting(world)
@@ -144,19 +140,18 @@ async def test_client_whose_waiting_requests_have_no_room_is_cut_off() -> None:
 
 async def test_small_pipelined_requests_are_served_when_there_is_no_room() -> None:
     world = await make_world()
-    async with world.listening(HttpLimits(requests_bytes_max=0), is_fast=False) as door:
+    async with world.listening(HttpLimits(requests_bytes_max=0)) as door:
         reader, writer = await door.connect()
         writer.write(PROBE * 40)
         answers = [await answer(reader) for _ in range(40)]
 
         assert all(b"200 OK" in one for one in answers)
-        assert [type(guest) for guest in door.app.connections] == [Connection]
         writer.close()
 
 
 async def test_requests_behind_a_poll_are_let_go_of_when_their_client_leaves() -> None:
     world = await make_world(waits=True)
-    async with world.listening(is_fast=False) as door:
+    async with world.listening() as door:
         _, writer = await door.connect()
         writer.write(POLL)
         await until_waiting(world)

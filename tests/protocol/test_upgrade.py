@@ -13,7 +13,6 @@ SEND = Meaning("send", "SendMessage", {"QueueUrl": STANDARD, "MessageBody": "x"}
 OK = b"HTTP/1.1 200 "
 
 offers = pytest.mark.parametrize("offer", [H2C, WEBSOCKET], ids=["h2c", "websocket"])
-lanes = pytest.mark.parametrize("is_fast", [True, False])
 
 
 def offering(request: bytes, offer: bytes = H2C) -> bytes:
@@ -21,17 +20,16 @@ def offering(request: bytes, offer: bytes = H2C) -> bytes:
 
 
 @offers
-@lanes
 @pytest.mark.parametrize("send", [wire(SEND.as_json()), wire(SEND.as_form())], ids=["json", "query"])
-async def test_call_is_served_and_the_fast_path_keeps_its_connection(offer: bytes, is_fast: bool, send: bytes) -> None:
+async def test_call_is_served_and_keeps_its_connection(offer: bytes, send: bytes) -> None:
     world = await make_world()
     request = offering(send, offer)
-    async with world.listening(is_fast=is_fast) as door:
+    async with world.listening() as door:
         for pieces in ([request], [request[:-9], request[-9:]]):
             first, second = await heard(door, pieces)
 
             assert first.startswith(OK)
-            assert second.startswith(OK) == is_fast == (b"Connection: close" not in first)
+            assert second.startswith(OK) and b"Connection: close" not in first
     assert len(await world.bench.receive(world.standard, count_max=10)) == 2
 
 
@@ -60,10 +58,9 @@ async def test_any_path_is_served(offer: bytes, sent: bytes, expected: bytes) ->
 
 
 @offers
-@lanes
-async def test_client_that_pipelines_behind_an_offer_is_told_to_repeat_the_rest(offer: bytes, is_fast: bool) -> None:
+async def test_client_that_pipelines_behind_an_offer_is_told_to_repeat_the_rest(offer: bytes) -> None:
     world = await make_world()
-    async with world.listening(is_fast=is_fast) as door:
+    async with world.listening() as door:
         reader, writer = await door.connect()
         writer.write(PROBE + offering(PROBE, offer) + wire(SEND.as_json()))
         before, offered, behind = [await answer(reader) for _ in range(3)]

@@ -68,9 +68,9 @@ class ApiHarness:
     async def listening(
         self, bounds: HttpLimits | None = None, *, stop_s_max: float = 5.0, **parts: Any
     ) -> AsyncIterator[Door]:
-        is_fast, is_lazy, mounts = parts.pop("is_fast", True), parts.pop("is_lazy", False), parts.pop("mounts", {})
+        is_lazy, mounts = parts.pop("is_lazy", False), parts.pop("mounts", {})
         site = Site(**{"dispatcher": self.dispatcher, "build_mounts": lambda: asyncio.sleep(0, mounts)} | parts)
-        app = HttpServer(site, limits=bounds or HttpLimits(), is_fast=is_fast)
+        app = HttpServer(site, limits=bounds or HttpLimits())
         listener = socket.socket()
         listener.bind(("127.0.0.1", 0))
         listener.listen(1_024)

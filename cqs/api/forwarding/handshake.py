@@ -23,8 +23,7 @@ from enum import StrEnum
 from typing import Any, NamedTuple, cast
 from urllib.parse import urlsplit
 
-from cqs.api.http.connection import FULL, IS_FORWARDED
-from cqs.api.http.connections import Connections
+from cqs.api.http.connections import FULL, IS_FORWARDED, Connections
 from cqs.api.http.tls import TlsTransport
 from cqs.auth.encryption import Cipher, DecryptionFailed
 from cqs.util.resolver import RESOLVER, connect_first

@@ -1,6 +1,7 @@
 """Forwards requests for the console and for SNS's signing certificate from a pair's standby to the active server."""
 
 from collections.abc import Awaitable, Callable
+from contextlib import aclosing
 
 import msgspec
 from aiohttp import hdrs, web
@@ -8,9 +9,9 @@ from aiohttp import hdrs, web
 from cqs.api.errors import HttpError, to_wire_error
 from cqs.api.forwarding.relay import Passed, Relay
 from cqs.api.http.body import open_body
-from cqs.api.http.exchange import find_exchange
+from cqs.api.http.exchange import Exchange, find_exchange
 from cqs.api.http.limits import HttpLimits
-from cqs.api.http.router import write_reply
+from cqs.api.request import SLICE_BYTES, Reply
 from cqs.errors import NotServing, ServiceUnavailable
 
 HOLD_S = 2.0
@@ -39,11 +40,32 @@ def build_forwarding_app(
             body.release()
         if isinstance(reply, Passed):  # This server has become active, and has the page now.
             return web.Response(status=307, headers={hdrs.LOCATION: _to_relative(request.raw_path)})
-        return await write_reply(request, exchange, reply, is_last=False)
+        return await _write_reply(request, exchange, reply)
 
     application = web.Application()
     application.router.add_route("*", "/{rest:.*}", serve)
     return application
+
+
+async def _write_reply(request: web.Request, exchange: Exchange, reply: Reply) -> web.StreamResponse:
+    """Returns the other server's reply as a response. A large one is written here, as fast as the client reads it."""
+    headers = [(name.decode("latin-1"), value.decode("latin-1")) for name, value in reply.headers]
+    if len(reply.body) <= SLICE_BYTES:
+        return web.Response(status=reply.status, headers=headers, body=reply.body)
+    response = web.StreamResponse(status=reply.status, headers=headers)
+    response.content_length = reply.length
+    try:
+        await response.prepare(request)
+        async with aclosing(reply.slice()) as slices:
+            async for part in slices:
+                await response.write(part)
+        await response.write_eof()
+    except OSError:
+        exchange.abort()
+    finally:
+        if reply.rest is not None:
+            reply.rest.close()
+    return response
 
 
 def _to_relative(target: str) -> str:

@@ -1,5 +1,5 @@
-"""Reads a body within its limits: no more bytes than allowed, not from a client that sends too slowly, and only while
-the memory budget lasts.
+"""Reads the body of a page's request within its limits: no more bytes than allowed, not from a client that sends too
+slowly, and only while the memory budget lasts.
 
 bytes due │                      ______ body_s_max: the end
           │                 ____/
@@ -57,13 +57,11 @@ class Body:
         """Reads a body that is still arriving, under its deadlines. On failure, the content keeps the error, whose
         traceback references this frame, in a cycle. The frame therefore drops the bytes; otherwise they would stay
         until a full garbage collection."""
-        limits = self._limits
         start_s = asyncio.get_running_loop().time()
         body, chunk = bytearray(), b""
         try:
             while True:
-                due_s = min(max(limits.body_grace_s, len(body) / limits.body_rate_min), limits.body_s_max)
-                async with asyncio.timeout_at(start_s + due_s) as self._due:
+                async with asyncio.timeout_at(start_s + self._limits.find_body_s_max(len(body))) as self._due:
                     chunk = await self._content.readany()
                 if not chunk:
                     return bytes(body)

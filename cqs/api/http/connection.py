@@ -1,109 +1,123 @@
-"""Serves a client's HTTP connection with aiohttp, when its requests are not simple enough for `fast_path`. It enforces
-the connection's deadlines and limits, and gives aiohttp one request at a time (`cqs.api.http.exchange`).
+"""Serves a client's HTTP connection, one request at a time, within the connection's deadlines and limits.
 
-    connect ──► head awaited ──► request served ──► rest of the body dropped ──► idle ──► head awaited ──► …
-                 header_s_max     body: see body.py   linger_s_max                idle_s_max
-                 then 408, or     the response: as long as it
-                 silence if silent  takes; unread: connections.py
+    IDLE ─► HEAD ─┬─► BODY ─► CALL: the dispatcher ──► answer ──┬─► WAITING, while the response is unread ─► IDLE
+                  ├─► PAGE: aiohttp (`cqs.api.http.exchange`) ──┤
+                  └─► refused ─► LINGERING ─► CLOSING ◄─────────┘
 
 A client that closes its half of the connection still gets the answers to its whole requests (RFC 9112, 9.6). But that
-looks like any close, so its receives stop waiting, and their messages go back instead of being written.
+looks like any close, so its receives stop waiting, and their messages go back instead of being written. No request is
+cancelled because its client has disconnected.
 
-There is no timer per request: a connection only records its deadline, and one sweep checks all connections.
+There is no timer per request: a connection only records when its state began, and one sweep checks all connections.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
-import select
-from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import aclosing, suppress
+from enum import Enum, auto
 from functools import partial
+from math import inf
 from typing import TYPE_CHECKING, Protocol, cast
 
-from cqs.api.errors import HttpError, RequestShed
-from cqs.api.http.connections import Connections
+from cqs.api.errors import HttpError, RequestShed, RequestTimeout
+from cqs.api.forwarding.handshake import PREFACE, Greeter, Host
+from cqs.api.http.call_body import CallBody
+from cqs.api.http.connections import FULL, IS_FORWARDED, Connections
 from cqs.api.http.exchange import Exchange
-from cqs.api.http.framing import ChunkedBody, HeadReader, SizedBody, frame_body
-from cqs.api.http.limits import HttpLimits
-from cqs.api.http.memory_budget import UNCOUNTED_BYTES, MemoryBudget
+from cqs.api.http.framing import CLOSE, ChunkedBody, HeadReader, RequestHead, SizedBody, frame_body
+from cqs.api.http.head_parser import HeadParser
+from cqs.api.http.limits import HttpLimits, check_head
+from cqs.api.http.memory_budget import UNCOUNTED_BYTES, MemoryBudget, Reservation
+from cqs.api.http.paths import may_be_page, refuse_disabled
+from cqs.api.http.probes import answer_early
+from cqs.api.http.responses import CONTINUE, TIMED_OUT, Outbox, ReplyWriter, announce
 from cqs.api.http.scheme_log import TLS_START
-from cqs.api.request import Request
+from cqs.api.http.site import Site
+from cqs.api.http.transports import close_if_written, watch_hang_up
+from cqs.api.pipeline import Pipeline
+from cqs.api.request import SLICE_BYTES, Reply, Request
+from cqs.model.identity import Caller
+from cqs.util.aio import run_eagerly
 from cqs.util.fair_semaphore import Permit
 
 if TYPE_CHECKING:
-    from aiohttp import web
+    from cqs.api.http.router import Router
 
-_TIMED_OUT = b"HTTP/1.1 408 Request Timeout\r\nConnection: close\r\nContent-Length: 0\r\n\r\n"
-FULL = (
-    b"HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nContent-Length: 0\r\n"
-    b"Retry-After: 1\r\nx-amz-retry-after: 1000\r\n\r\n"
-)
-IS_FORWARDED = "cqs.is_forwarded"
-"""The key for `get_extra_info` that marks a connection from the other server of a pair."""
-LINE_ENDS = b"\r\n"
-"""The bytes that are ignored before a request (RFC 9112, 2.2)."""
 PIPELINED_BYTES_MAX = 524_288
 """Reading pauses while more than this waits behind the request being served."""
-_HANG_UP = getattr(select, "POLLRDHUP", select.POLLHUP)
-_UNREADABLE = Request(b"GET", b"/", [])
+_LINE_ENDS = b"\r\n"
+"""The bytes that are ignored before a request (RFC 9112, 2.2)."""
+_NO_HEAD = RequestHead(b"GET", b"/", {})
 _log = logging.getLogger("cqs.http")
 
 
-class Routes(Protocol):
-    """Decides what becomes of a request whose head is complete."""
+class Server(Protocol):
+    """Holds what the connections of a process share (`cqs.api.http.server`)."""
 
-    def route(self, request: Request, is_http_11: bool) -> web.Server | HttpError:
-        """Returns the server for the request, or why its head is refused."""
+    site: Site
+    pipeline: Pipeline
+    outbox: Outbox
+    limits: HttpLimits
+    host: Host | None
+    connections: Connections
+    budget: MemoryBudget
+    writer: ReplyWriter
+    router: Router | None
+    is_stopping: bool
 
-    def build_refusal(self, error: HttpError, request: Request) -> bytes:
-        """Returns a whole response, which announces the end of the connection."""
+    def begin_loading(self) -> asyncio.Task[None]:
+        """Returns the task that loads the router. When it ends, every connection is resumed."""
+
+
+class _State(Enum):
+    IDLE = auto()
+    """No byte of the next request has arrived."""
+    HEAD = auto()
+    LOADING = auto()
+    """The head is complete. Only the router, which is being loaded, knows whether it asks for a page."""
+    BODY = auto()
+    CALL = auto()
+    PAGE = auto()
+    WAITING = auto()
+    """The next request waits for the event loop's next iteration, and until the client has read the last response."""
+    DROPPING = auto()
+    """The rest of a body is arriving, although its page has been answered."""
+    LINGERING = auto()
+    CLOSING = auto()
 
 
 class Connection(asyncio.Protocol):
-    """Splits one client's input into requests, and has aiohttp serve them one at a time. Its requests wait until
-    `begin` is called."""
+    """Splits one client's input into requests. It has the dispatcher serve the calls of the API, and aiohttp the pages.
+    It is the `cqs.api.request.Client` of its requests."""
 
     _transport: asyncio.Transport
     _has_hung_up: Callable[[], object]
-    _routes: Routes
 
-    def __init__(self, connections: Connections, limits: HttpLimits, budget: MemoryBudget) -> None:
-        self._has_routes = False
-        self._connections = connections
-        self._limits = limits
-        self._budget = budget
+    def __init__(self, server: Server) -> None:
+        self._server = server
         self._loop = asyncio.get_running_loop()
+        self._state, self._since_s = _State.IDLE, self._loop.time()
+        self._parser = HeadParser(server.limits)
         self._received = bytearray()
         """What has arrived and is not parsed yet."""
-        self._pipelined = budget.reserve(self.abort)
-        self._head: HeadReader | None = None
-        self._body: SizedBody | ChunkedBody | None = None
-        """The body that is arriving, or None once its last byte is here."""
+        self._pipelined: Reservation | None = None
+        self._reader: HeadReader | None = None
+        self._head = _NO_HEAD
+        self._call_body: CallBody | None = None
+        self._page_body: SizedBody | ChunkedBody | None = None
+        """The body of a page, until its last byte is here."""
         self._exchange: Exchange | None = None
         self._permit: Permit | None = None
+        self._drained: asyncio.Future[None] | None = None
         self._gone: Callable[[], None] | None = None
-        self._due_s = self._loop.time() + limits.header_s_max
-        """When the connection is closed, unless a request is being served to a client that is there."""
-        self._has_served = self._is_full = self._is_over = self._is_stopping = self._is_lost = False
-        self._is_half_closed = False
+        self._has_served = self._is_full = self._is_half_closed = self._is_last = self._is_lost = False
+        self.run: asyncio.Task[None] | None = None
+        """The task that serves the current call."""
         self.address = ""
         self.is_secure = self.is_forwarded = False
-        self.is_shed = False
-        """Whether the request was refused for lack of memory, and all its bytes but the head were dropped."""
-
-    def begin(self, routes: Routes) -> None:
-        """Serves requests from now on, first those that have waited. The time for a head starts anew."""
-        self._routes, self._has_routes = routes, True
-        if self._received:
-            self._resume()
-
-    @property
-    def _is_held(self) -> bool:
-        """Returns whether no request may begin: there are no routes yet, or the client has not read the last
-        response."""
-        return self._is_full or not self._has_routes
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
@@ -112,51 +126,312 @@ class Connection(asyncio.Protocol):
         self.address = peer[0] if isinstance(peer, tuple) else ""
         self.is_secure = transport.get_extra_info("sslcontext") is not None
         self.is_forwarded = bool(transport.get_extra_info(IS_FORWARDED))
-        if not self._connections.admit(self):
+        if self._server.is_stopping or not self._server.connections.admit(self):
             self._transport.write(FULL)
             self._close()
 
-    def connection_lost(self, exc: Exception | None) -> None:
-        self._is_lost = True
-        self._connections.leave(self)
-        self._ignore_input()
-        if self._exchange is not None:
-            self._exchange.end()
-        if self._gone is not None:
-            self._gone()
-
     def data_received(self, data: bytes) -> None:
-        if not self._is_over:
-            self._received += data
-            self._advance()
+        """Serves the call that these bytes complete. A usual head, and a small body, need no buffer if each arrives in
+        one piece."""
+        head = self._parser.parse(data) if self._state is _State.IDLE else None
+        if head is not None:
+            self._state, self._head, data = _State.BODY, head, data[head.size :]
+            if len(data) != head.length:
+                self._since_s = self._loop.time()
+                if not (data or head.is_continue_expected):
+                    return
+        is_body_next = self._state is _State.BODY and self._call_body is None
+        body = data if is_body_next and len(data) == self._head.length <= UNCOUNTED_BYTES else self._collect(data)
+        if body is None:
+            return
+        self._state, head = _State.CALL, self._head
+        fields = None if head.repeats_name else head.fields
+        request = Request(head.method, head.target, head.headers, body, self.address, self, fields, self.is_secure)
+        if not (fields and head.method == b"POST" and self._server.pipeline.offer(self, request, fields)):
+            self.dispatch(request)
+
+    def dispatch(self, request: Request, caller: Caller | None = None) -> None:
+        self.run = run_eagerly(self._dispatch(request, caller), self._loop)
+
+    async def _dispatch(self, request: Request, caller: Caller | None) -> None:
+        self._server.outbox.put(self.answer, await self._server.site.dispatcher.dispatch(request, caller))
+
+    def answer(self, reply: Reply) -> None:
+        """Writes the reply to the current call, or reports it as undelivered if the client is gone. The next request is
+        served in a later iteration of the event loop."""
+        server, option = self._server, self._head.option
+        if server.site.is_shedding() if reply.status != 503 else server.site.cannot_serve(reply):
+            option = CLOSE
+        if option:
+            reply = announce(reply, option)
+            self._is_last |= option == CLOSE
+        is_open = not (self._is_lost or self._transport.is_closing())
+        if reply.undelivered is not None and is_open and (self._is_half_closed or self._has_hung_up()):
+            self.abort()
+            is_open = False
+        if len(reply.body) > SLICE_BYTES:
+            self.run = run_eagerly(self._answer_in_slices(reply), self._loop)
+            return
+        self._since_s = self._loop.time()
+        if is_open:
+            self._transport.write(server.writer.serialize(reply, self._since_s))
+        if reply.undelivered is not None and (not is_open or self._transport.is_closing()):
+            run_eagerly(_report_undelivered(reply.undelivered), self._loop)
+        if self._received or self._call_body or self._permit or self._is_last or self._is_full or self._is_half_closed:
+            self._finish()
+        else:
+            self._state, self._head, self._has_served = _State.IDLE, _NO_HEAD, True
+
+    async def _answer_in_slices(self, reply: Reply) -> None:
+        try:
+            async with aclosing(reply.slice()) as slices:
+                await self._write_slices(reply, slices)
+        except OSError:
+            self.abort()
+        finally:
+            if reply.rest is not None:
+                reply.rest.close()
+            if reply.undelivered is not None and not self._is_open():
+                run_eagerly(_report_undelivered(reply.undelivered), self._loop)
+            self._finish()
+
+    async def _write_slices(self, reply: Reply, slices: AsyncIterator[bytes]) -> None:
+        """Writes a large reply as fast as the client reads it. Returns when the transport has the last slice, or the
+        client is gone."""
+        start = self._server.writer.serialize(reply, self._loop.time(), reply.length)
+        async for part in slices:
+            if self._is_full and self._is_open():
+                self._drained = self._loop.create_future()
+                await self._drained
+            if not self._is_open():
+                return
+            self._transport.write(start or part)
+            start = b""
+
+    def _collect(self, data: bytes) -> bytes | None:
+        """Buffers the bytes, and parses as many as the state allows. Returns the body of a call that is complete."""
+        if self._state in (_State.LINGERING, _State.CLOSING):
+            return None
+        self._received += data
+        body = None
+        try:
+            if self._page_body is not None:
+                self._pass_page_body(self._page_body)
+            if self._state in (_State.IDLE, _State.HEAD):
+                self._read_head()
+            if self._state is _State.LOADING:
+                self._route()
+            if self._state is _State.BODY:
+                body = self._read_call_body()
+        except HttpError as error:
+            self._refuse(error)
+        self._reserve_pipelined()
+        return body
+
+    def _read_head(self) -> None:
+        """Reads a head of any form, or the greeting of the other server of a pair. Raises HttpError."""
+        received, server = self._received, self._server
+        if self._state is _State.IDLE:
+            if received and received[0] in _LINE_ENDS:
+                received[:] = received.lstrip(_LINE_ENDS)
+            if not received:
+                return
+            self._state = _State.HEAD
+            if self._has_served:
+                self._since_s = self._loop.time()
+            elif received.startswith(TLS_START) and not self.is_secure:
+                server.connections.scheme_log.log(self.address, is_port_secure=False)
+        if self._reader is None:
+            if server.host is not None and not self._has_served and PREFACE.startswith(received[: len(PREFACE)]):
+                if len(received) >= len(PREFACE):
+                    self._greet(server.host)
+                return
+            self._reader = HeadReader(server.limits.header_bytes_max)
+        if (head := self._reader.read(received)) is not None:
+            self._state, self._head, self._reader = _State.LOADING, head, None
+
+    def _greet(self, host: Host) -> None:
+        """Leaves the transport to the handshake of a pair, after which a new connection serves it."""
+        connections = self._server.connections
+        connections.leave(self)
+        greeter = Greeter(host, connections, partial(Connection, self._server))
+        self._transport.set_protocol(greeter)
+        greeter.connection_made(self._transport)
+        greeter.data_received(bytes(self._received))
+        self._ignore_input(_State.CLOSING)
+
+    def _route(self) -> None:
+        """Decides whether the head begins a call or asks for a page, unless that has to wait. Raises HttpError."""
+        head, server, pages = self._head, self._server, None
+        if may_be_page(head):
+            if server.router is None:
+                self._do_without_router()
+                return
+            pages = server.router.find_server(head)
+        check_head(head, server.limits, is_page=pages is not None)
+        self._since_s = self._loop.time()
+        if pages is None:
+            self._state = _State.BODY
+            return
+        body = frame_body(head, server.limits.header_bytes_max, is_decoded=False)
+        start = head.raw + body.take(self._received)
+        self._state, self._page_body = _State.PAGE, None if body.is_complete else body
+        self._exchange = Exchange(self._describe_request(), server.budget, self._transport, pages, self._end_page)
+        self._exchange.feed(start)
+
+    def _do_without_router(self) -> None:
+        """Answers a plain probe, or else has the router loaded, which resumes the connection."""
+        server = self._server
+        if not self._received and (response := answer_early(server.site, self._head, server.limits)):
+            self._transport.write(response)
+            self._close()
+        elif server.begin_loading().done():
+            self._close()
+
+    def _read_call_body(self) -> bytes | None:
+        """Returns the body if it is complete, and for the dispatcher. A call that offers an upgrade is the last of its
+        connection if bytes follow it, since those may be in another protocol. Clients repeat what they pipelined (RFC
+        9112, 9.3.2). Raises HttpError."""
+        head, server = self._head, self._server
+        if self._call_body is None:
+            self._call_body = CallBody(head, server.limits, server.budget.reserve(self._shed))
+            if head.is_continue_expected and not self._received:
+                self._transport.write(CONTINUE)
+        if (body := self._call_body.read(self._received)) is None:
+            return None
+        self._state = _State.CALL
+        if self._received and b"upgrade" in head.fields:
+            head.option = CLOSE
+        if (refusal := refuse_disabled(server.site, head, body)) is None:
+            return body
+        self.answer(refusal)
+        return None
+
+    def _pass_page_body(self, body: SizedBody | ChunkedBody) -> None:
+        """Passes what has arrived of the body to aiohttp, or drops it if the page has been answered."""
+        try:
+            data = body.take(self._received)
+        except HttpError as error:
+            self._is_last = True
+            self._received.clear()
+            if self._exchange is None:
+                self._linger()
+            else:
+                self._exchange.end(problem=error)
+            return
+        if self._exchange is not None:
+            self._exchange.feed(data)
+        if body.is_complete:
+            self._page_body = None
+            if self._state is _State.DROPPING:
+                self._state, self._since_s = _State.IDLE, self._loop.time()
+
+    def _reserve_pipelined(self) -> None:
+        """Counts the bytes that wait behind a request towards the memory budget. If they are shed, the connection is
+        aborted."""
+        size = len(self._received)
+        if size > UNCOUNTED_BYTES:
+            self._pipelined = self._pipelined or self._server.budget.reserve(self.abort)
+            if not self._pipelined.grow_to(size):
+                self.abort()
+            elif size > PIPELINED_BYTES_MAX:
+                self._transport.pause_reading()
+        elif self._pipelined is not None:
+            self._pipelined.release()
+            self._pipelined = None
+
+    def _end_page(self, exchange: Exchange) -> None:
+        self._state, self._exchange = _State.WAITING, None
+        self._is_last |= not exchange.is_kept
+        if exchange.problem is not None:
+            self._refuse(exchange.problem)
+        elif self._is_last and self._page_body is not None:
+            self._linger()
+        else:
+            self._finish()
+
+    def _finish(self) -> None:
+        """Frees what an answered request holds, and goes on to the next request or closes."""
+        self._state, self._since_s, self._head, self._has_served = _State.WAITING, self._loop.time(), _NO_HEAD, True
+        self._release()
+        if self._is_last:
+            self._close()
+        else:
+            self._loop.call_soon(self.resume)
+
+    def _release(self) -> None:
+        if self._call_body is not None:
+            self._call_body.release()
+        if self._permit is not None:
+            self._permit.resize(0)
+        self._call_body = self._permit = None
+
+    def resume(self) -> None:
+        """Goes on with a request that has waited for its turn or for the router, if there is one."""
+        if self._state not in (_State.WAITING, _State.LOADING) or not self._is_open():
+            return
+        if self._state is _State.WAITING:
+            if self._is_full:
+                return
+            self._state = _State.IDLE if self._page_body is None else _State.DROPPING
+        if self._pipelined is not None:  # Bytes that become a body must not count twice.
+            self._pipelined.release()
+        self._transport.resume_reading()
+        self.data_received(b"")
+        if self._is_half_closed:
+            self._close_if_drained()
 
     def eof_received(self) -> bool:
-        self._is_half_closed = True
-        self._due_s = self._loop.time() + self._limits.half_closed_s_max
+        self._is_half_closed, self._since_s = True, self._loop.time()
         if self._gone is not None:
             self._gone()
         self._close_if_drained()
         return True
 
+    def _close_if_drained(self) -> None:
+        """Closes the connection after the end of its input, if no whole request is left to answer."""
+        if self._exchange is not None:
+            if self._page_body is not None and not self._exchange.is_answered:
+                self._exchange.end()
+        elif self._state not in (_State.LOADING, _State.CALL, _State.WAITING):
+            self._close()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._is_lost = True
+        self._server.connections.leave(self)
+        self._ignore_input(_State.CLOSING)
+        self._wake_writer()
+        if self._exchange is not None:
+            self._exchange.end()
+        if self._gone is not None:
+            self._gone()
+
     def pause_writing(self) -> None:
         self._is_full = True
-        self._connections.unread.enter(self, self._loop.time())
+        self._server.connections.unread.enter(self, self._loop.time())
         if self._exchange is not None:
             self._exchange.protocol.pause_writing()
+        elif self._state in (_State.IDLE, _State.DROPPING):
+            self._state = _State.WAITING
 
     def resume_writing(self) -> None:
-        self._is_full = False
-        self._connections.unread.leave(self)
+        self._is_full, self._since_s = False, self._loop.time()
+        self._server.connections.unread.leave(self)
+        self._wake_writer()
         if self._exchange is not None:
             self._exchange.protocol.resume_writing()
-        else:
-            self._resume()
+        else:  # asyncio can't close from within this method.
+            self._loop.call_soon(self._close if self._state is _State.CLOSING else self.resume)
+
+    def _wake_writer(self) -> None:
+        if self._drained is not None and not self._drained.done():
+            self._drained.set_result(None)
 
     def is_client_there(self) -> bool:
-        return not self._is_half_closed and self._is_open() and not self._has_hung_up()
+        return not (self._is_lost or self._is_half_closed or self._transport.is_closing() or self._has_hung_up())
 
     def _is_open(self) -> bool:
-        return not self._is_lost and not self._transport.is_closing()
+        return not (self._is_lost or self._transport.is_closing())
 
     def when_gone(self, call: Callable[[], None] | None) -> None:
         self._gone = call
@@ -167,204 +442,115 @@ class Connection(asyncio.Protocol):
         if self.is_forwarded and self._gone is not None:
             self._gone()
 
-    @property
-    def is_busy(self) -> bool:
-        return self._exchange is not None
-
     def hold(self, permit: Permit) -> None:
-        if self._exchange is None:
-            permit.resize(0)
-        else:
-            self._permit = permit
+        self._permit = permit
 
     def unread(self) -> int:
         held = 0 if self._permit is None else self._permit.size
         return 0 if self._is_lost else held + self._transport.get_write_buffer_size()
 
+    @property
+    def is_busy(self) -> bool:
+        """Returns whether a call or a page is being served."""
+        return self._state in (_State.CALL, _State.PAGE)
+
+    @property
+    def is_serving_page(self) -> bool:
+        return self._state is _State.PAGE
+
     def sweep(self, now_s: float) -> None:
-        is_limited = self._exchange is None or (self._is_half_closed and not self._exchange.is_answered)
-        if is_limited and not self._is_held and now_s > self._due_s and self._is_open():
-            if self._head is not None:
-                self._transport.write(_TIMED_OUT)
+        """Ends the connection if its state has lasted too long. A client that has a response to read is left to
+        `cqs.api.http.connections`."""
+        if self._is_full or now_s - self._since_s <= self._find_time_allowed_s() or not self._is_open():
+            return
+        if self._state is _State.BODY:
+            self._refuse(RequestTimeout())
+            return
+        if self._state is _State.HEAD:
+            self._transport.write(TIMED_OUT)
+        self._close()
+
+    def _find_time_allowed_s(self) -> float:
+        limits = self._server.limits
+        match self._state:
+            case _State.IDLE if self._has_served:
+                return limits.idle_s_max
+            case _State.IDLE | _State.HEAD:
+                return limits.header_s_max
+            case _State.BODY:
+                return limits.find_body_s_max(self._call_body.size if self._call_body else 0)
+            case _State.CALL | _State.PAGE if self._is_half_closed:
+                return inf if self._exchange and self._exchange.is_answered else limits.half_closed_s_max
+            case _State.DROPPING | _State.LINGERING:
+                return limits.linger_s_max
+        return inf
+
+    def stop(self, *, is_patient: bool = False) -> None:
+        """Closes the connection for a stopping server, after the response if a head is complete. With `is_patient`, it
+        also waits for a head that has begun, and for a connection's first request."""
+        self._is_last = True
+        is_head_awaited = self._state is _State.HEAD or (self._state is _State.IDLE and not self._has_served)
+        if not (self.is_busy or self._state in (_State.LOADING, _State.BODY) or (is_patient and is_head_awaited)):
             self._close()
 
-    def stop(self) -> None:
-        """Closes the connection for a stopping server, after the response if a request is being served."""
-        self._is_stopping = True
-        if self._exchange is None:
-            self._close()
+    def cancel(self) -> None:
+        """Cancels the call, and aborts the connection."""
+        if self._state is _State.CALL and self.run is not None:
+            self.run.cancel()
+        self.abort()
 
     def abort(self) -> None:
-        self._ignore_input()
-        self._transport.abort()
+        self._ignore_input(_State.CLOSING)
+        if not self._is_lost:
+            self._transport.abort()
 
-    def _advance(self) -> None:
-        """Parses what it can: nothing behind a request that is being served, or whose response is unread."""
-        if self._body is not None:
-            self._read_body(self._body)
-        if self._received and self._body is None and self._exchange is None and not self._is_held:
-            self._read_head()
-        self._reserve_pipelined()
-
-    def _read_head(self) -> None:
-        if self._head is None:
-            if self._received[0] in LINE_ENDS:
-                self._received = self._received.lstrip(LINE_ENDS)
-            if not self._received:
-                return
-            if self._received.startswith(TLS_START) and not (self.is_secure or self._has_served):
-                self._connections.scheme_log.log(self.address, is_port_secure=False)
-            self._head = HeadReader(self._limits.header_bytes_max)
-            if self._has_served:
-                self._due_s = self._loop.time() + self._limits.header_s_max
+    def _describe_request(self) -> Request:
+        """Returns the current request without its body."""
         head = self._head
-        try:
-            if not head.read(self._received):
-                return
-        except HttpError as error:
-            self._refuse(error, _UNREADABLE)
-            return
-        self._head, self._has_served = None, True
-        request = Request(
-            head.method, bytes(head.target), head.headers, b"", self.address, self, is_secure=self.is_secure
-        )
-        server = RequestShed() if self.is_shed else self._routes.route(request, head.version != "1.0")
-        if isinstance(server, HttpError):
-            self._refuse(server, request)
-            return
-        body = frame_body(head.headers, self._limits.header_bytes_max)
-        try:
-            start = body.take(self._received)
-        except HttpError as error:
-            self._refuse(error, request)
-            return
-        self._body = None if body.is_complete else body
-        self._exchange = Exchange(request, self._budget, self._transport, server, self._finish)
-        self._exchange.feed(bytes(head.raw) + start)
+        fields = None if head.repeats_name else head.fields
+        return Request(head.method, head.target, head.headers, b"", self.address, self, fields, self.is_secure)
 
-    def _read_body(self, body: SizedBody | ChunkedBody) -> None:
-        """Passes on what has arrived of the body; drops it if the request has been answered."""
-        try:
-            data = body.take(self._received)
-        except HttpError as error:
-            self._ignore_input()
-            if self._exchange is not None:
-                self._exchange.end(problem=error)
-            return
-        if self._exchange is not None:
-            self._exchange.feed(data)
-        if body.is_complete:
-            self._body = None
-            self._due_s = self._loop.time() + self._limits.idle_s_max
+    def _shed(self) -> None:
+        self._refuse(RequestShed())
 
-    def _reserve_pipelined(self) -> None:
-        """Counts the bytes that wait behind a request towards the memory budget. If they are shed, the connection is
-        aborted."""
-        size = len(self._received)
-        if size <= UNCOUNTED_BYTES:
-            self._pipelined.release()
-        elif not self._pipelined.grow_to(size):
-            self.abort()
-        elif size > PIPELINED_BYTES_MAX:
-            self._transport.pause_reading()
-
-    def _finish(self, exchange: Exchange) -> None:
-        self._exchange = None
-        if self._permit is not None:
-            self._permit.resize(0)
-        if self._is_stopping or not self._is_open():
-            self._close()
-        elif exchange.problem is not None:
-            self._refuse(exchange.problem, exchange.request)
-        elif exchange.is_kept and not self._is_over:
-            self._resume()
-        elif self._body is not None:
-            self._linger()
-        else:
-            self._close()
-
-    def _resume(self) -> None:
-        """Goes on to the next request."""
-        if self._is_stopping:
-            self._loop.call_soon(self._close)  # asyncio can't close from within `resume_writing`.
-        if self._is_over or not self._is_open():
-            return
-        limits = self._limits
-        wait_s = limits.idle_s_max if self._has_served else limits.header_s_max
-        self._due_s = self._loop.time() + (wait_s if self._body is None else limits.linger_s_max)
-        self._transport.resume_reading()
-        self._advance()
-        if self._is_half_closed:
-            self._loop.call_soon(self._close_if_drained)
-
-    def _close_if_drained(self) -> None:
-        """Closes the connection after the end of its input, if no whole request is left to answer."""
-        if self._exchange is None:
-            if not (self._is_held and self._received):
-                self._close()
-        elif self._body is not None and not self._exchange.is_answered:
-            self._exchange.end()
-
-    def _refuse(self, error: HttpError, request: Request) -> None:
+    def _refuse(self, error: HttpError) -> None:
         """Ends the connection: it is unknown where the next request would begin. Logged at debug level: scanners send
         plenty of bad requests."""
-        _log.debug("bad request from %s: %s", self.address, type(error).__name__)
-        self._transport.write(self._routes.build_refusal(error, request))
+        if self._is_open():
+            _log.debug("bad request from %s: %s", self.address, type(error).__name__)
+            reply = self._server.site.dispatcher.reject(error, self._describe_request())
+            reply = Reply(reply.status, reply.headers, b"" if self._head.method == b"HEAD" else reply.body)
+            self._transport.write(self._server.writer.serialize(announce(reply, CLOSE), self._loop.time()))
         self._linger()
 
     def _linger(self) -> None:
         """Closes in stages, as a close with unread input could destroy the response on its way (RFC 9112, 9.6)."""
-        self._ignore_input()
-        self._due_s = self._loop.time() + self._limits.linger_s_max
-        if self._is_half_closed:
+        if self._is_half_closed or self._server.is_stopping or not self._is_open():
             self._close()
-        elif self._is_open():
-            self._transport.resume_reading()
-            if self._transport.can_write_eof():
-                with suppress(OSError):
-                    self._transport.write_eof()
+            return
+        self._ignore_input(_State.LINGERING)
+        self._since_s = self._loop.time()
+        self._transport.resume_reading()
+        if self._transport.can_write_eof():
+            with suppress(OSError):
+                self._transport.write_eof()
 
     def _close(self) -> None:
-        self._ignore_input()
-        self._is_stopping = True
-        close_if_written(self._transport)
+        self._ignore_input(_State.CLOSING)
+        if self._is_open():
+            close_if_written(self._transport)
 
-    def _ignore_input(self) -> None:
-        self._is_over = True
-        self._head = None
+    def _ignore_input(self, state: _State) -> None:
+        """Drops all input, and enters the state. A request that is being served keeps its state and its memory."""
+        self._is_last, self._reader, self._page_body = True, None, None
         self._received.clear()
-        self._pipelined.release()
+        self._reserve_pipelined()
+        if not self.is_busy:
+            self._state = state
+            self._release()
 
 
-def watch_hang_up(transport: asyncio.BaseTransport) -> Callable[[], object]:
-    """Returns a function that asks the kernel whether the peer has closed. Call that only while the transport is open.
-    The event loop tells too late:
-
-        client                  server                                  without asking
-        ──────                  ──────                                  ──────────────
-        sends a receive         is stalled
-        gives up, and closes    reads the receive                       hides messages; the write succeeds
-                                reads the end, an iteration later
-    """
-    poller, connection = select.poll(), transport.get_extra_info("socket")
-    if connection is not None and not transport.is_closing():
-        poller.register(connection.fileno(), _HANG_UP)
-    return partial(poller.poll, 0)
-
-
-def close_if_written(transport: asyncio.Transport) -> None:
-    """Closes the transport if all its output is written. If bytes are still buffered, pauses the protocol instead,
-    which calls this again when it is resumed. Until then the limits for unread responses apply; uvloop could not abort
-    a transport that is closing."""
-    if transport.is_closing():
-        return
-    if transport.get_write_buffer_size():
-        transport.set_write_buffer_limits(0)
-    else:
-        transport.close()
-
-
-async def report_undelivered(undelivered: Callable[[], Awaitable[None]]) -> None:
+async def _report_undelivered(undelivered: Callable[[], Awaitable[None]]) -> None:
     """Reports that an answer was not delivered; logs a failure of doing so."""
     try:
         await undelivered()

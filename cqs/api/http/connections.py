@@ -25,6 +25,13 @@ from cqs.api.http.limits import HttpLimits
 from cqs.api.http.scheme_log import SchemeLog
 from cqs.util.loops import Loop
 
+FULL = (
+    b"HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nContent-Length: 0\r\n"
+    b"Retry-After: 1\r\nx-amz-retry-after: 1000\r\n\r\n"
+)
+"""The response to a connection that is not admitted."""
+IS_FORWARDED = "cqs.is_forwarded"
+"""The key for `get_extra_info` that marks a connection from the other server of a pair."""
 READ_MIN = 65_536
 """Bytes that a client must read between two sweeps to count as reading."""
 STALLED_S_MIN = 1.0
@@ -102,7 +109,7 @@ SWEEP_S_MAX = 1.0
 
 
 class OpenConnection(Protocol):
-    """Stands for a connection, on the fast path or served by aiohttp. `address` is the client's."""
+    """Stands for a client's connection, or for one that is in a pair's handshake. `address` is the client's."""
 
     address: str
 

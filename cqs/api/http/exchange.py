@@ -1,4 +1,4 @@
-"""Lets aiohttp serve one request, through its documented interface alone.
+"""Lets aiohttp serve one request for a page, through its documented interface alone.
 
     Connection ── the request's bytes ──► Exchange ──► a new protocol from a `web.Server` ──► handler
                ◄───── the response ────── (is its transport)
@@ -55,10 +55,10 @@ class Exchange(asyncio.Transport):
         self.protocol: asyncio.Protocol = server()
         self.protocol.connection_made(self)
 
-    def feed(self, data: bytes) -> None:
+    def feed(self, data: bytes | bytearray) -> None:
         """Passes bytes of the request to aiohttp."""
         if data and not self._has_ended:
-            self.protocol.data_received(data)
+            self.protocol.data_received(bytes(data))
 
     def begin_response(self, response: web.StreamResponse) -> None:
         """Marks the request as answered, and adds this server's headers. Call before a head is written. A request that

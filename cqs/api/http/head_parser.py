@@ -1,10 +1,9 @@
-"""Parses the head of an HTTP request, and decides whether the request is simple enough to be served without aiohttp, on
-the fast path.
+"""Parses the head of a simple request, as SDKs send it, with one regular expression.
 
 Simple means: POST, HTTP/1.1, to "/" or a queue's own path, printable ASCII in every line, no header field twice, one
 Host, one Content-Length of digits within the limit, and no transfer options that need special handling. Any other
-request is one for aiohttp, valid or not. An offer to upgrade, which the JDK's client makes with every request, is
-ignored (RFC 9110, 7.8).
+head is left to `cqs.api.http.framing`, valid or not. An offer to upgrade, which the JDK's client makes with every
+request, is ignored (RFC 9110, 7.8).
 
 A client sends the same field names each time. So these are checked once, and then written into a pattern of their own,
 which parses a head in a single pass. Some SDKs also begin each head with the same lines, up to the signature. Such a
@@ -18,9 +17,12 @@ from itertools import zip_longest
 
 import msgspec
 
+from cqs.api.http.framing import RequestHead
 from cqs.api.http.limits import HttpLimits
 
-_REQUEST_LINE = rb"POST (/|/(?:queue|(?:queue/[a-z0-9-]{1,32}/)?[0-9]{12})/[A-Za-z0-9_.-]{1,80}) HTTP/1\.1\r\n"
+API_PATH = rb"/|/(?:queue|(?:queue/[a-z0-9-]{1,32}/)?[0-9]{12})/[A-Za-z0-9_.-]{1,80}"
+"""The pattern of the paths at which there is no page."""
+_REQUEST_LINE = rb"POST (%b) HTTP/1\.1\r\n" % API_PATH
 _FIELD_LINE = rb"%b: *+([ -~]*+)(?<! )\r\n"
 _EMPTY_LINE = rb"\r\n"
 _NAME = rb"[A-Za-z0-9_-]++"
@@ -38,18 +40,8 @@ _VARYING = frozenset(
 )
 """The fields that differ between a client's requests. A head's start is all before the first of them."""
 _START_FIELDS_MIN, _START_BYTES_MAX, _STARTS_MAX = 3, 4_096, 256
-HEAD_END = b"\r\n\r\n"
+_HEAD_END = b"\r\n\r\n"
 _Match = Callable[[bytes, int, int], re.Match[bytes] | None]
-
-
-class SimpleHead(msgspec.Struct, frozen=True, gc=False):
-    """Holds the head of a simple request. `fields`: values by lower-case name."""
-
-    target: bytes
-    fields: dict[bytes, bytes]
-    body_start: int
-    body_end: int
-    is_continue_expected: bool
 
 
 class HeadParser:
@@ -61,7 +53,7 @@ class HeadParser:
         self._limits = limits
         self._layout = _NO_LAYOUT
 
-    def parse(self, raw: bytes) -> SimpleHead | None:
+    def parse(self, raw: bytes) -> RequestHead | None:
         """Returns the head that these bytes begin with. None: it is incomplete, or its request is not simple."""
         layout, size_max = self._layout, self._limits.header_bytes_max
         start = layout.separator and _parse_start(layout, raw[: raw.find(layout.separator, 0, _START_BYTES_MAX) + 2])
@@ -82,20 +74,20 @@ class HeadParser:
             is_continue_expected = bool(expected)
         digits = fields[b"content-length"]
         if digits.isdigit() and len(digits) <= _LENGTH_DIGITS_MAX:
-            end, length = match.end(), int(digits)
+            length = int(digits)
             if length <= self._limits.body_bytes_max:
-                return SimpleHead(target, fields, end, end + length, is_continue_expected)
+                return RequestHead(b"POST", target, fields, match.end(), length, is_continue_expected)
         return None
 
     def _match_any(self, raw: bytes) -> re.Match[bytes] | None:
-        end = raw.find(HEAD_END, 0, self._limits.header_bytes_max)
+        end = raw.find(_HEAD_END, 0, self._limits.header_bytes_max)
         written = tuple(_find_names(raw, 0, end)) if end > 0 else ()
         layout = _find_layout(written) if len(written) <= self._limits.headers_max else None
         if layout is None:
             return None
         self._layout = layout
         layout.count_use()
-        return _compile_any(len(written))(raw, 0, end + len(HEAD_END))
+        return _compile_any(len(written))(raw, 0, end + len(_HEAD_END))
 
 
 class _Layout:

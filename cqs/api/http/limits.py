@@ -1,21 +1,23 @@
 """Limits on a client's sizes, times and connections, and the checks that reject a request by its head alone.
 
-The HTTP parser rejects most requests that two servers could interpret differently; `find_violation` rejects the rest,
+The HTTP parser rejects most requests that two servers could interpret differently; `check_head` rejects the rest,
 before any byte of the body is read.
 """
 
 import re
+from collections import Counter
 from dataclasses import dataclass
 
 from cqs.api.errors import (
     BadRequest,
-    HttpError,
     MethodNotAllowed,
     RequestEntityTooLarge,
     RequestHeaderFieldsTooLarge,
     UnsupportedContentEncoding,
 )
-from cqs.api.request import Headers
+from cqs.api.http.framing import MALFORMED, RequestHead
+from cqs.api.protocol import other_services
+from cqs.api.request import Head, Request
 from cqs.model.limits import MESSAGE_SIZE_MAX
 
 _ESCAPED_MAX = 7
@@ -55,56 +57,57 @@ class HttpLimits:
     files_max: int = 1 << 30
     """The file descriptors for the connections of clients and those to other servers together."""
 
+    def find_body_s_max(self, size: int) -> float:
+        """Returns how long a body may have taken when `size` bytes of it have arrived."""
+        return min(max(self.body_grace_s, size / self.body_rate_min), self.body_s_max)
+
 
 DEFAULT_LIMITS = HttpLimits()
 
 
-METHODS = frozenset({b"GET", b"POST", b"OPTIONS"})
+_METHODS = frozenset({b"GET", b"POST", b"OPTIONS"})
 _ONCE = frozenset(
-    {b"host", b"content-length", b"transfer-encoding", b"content-type", b"x-amz-target", b"authorization"}
+    b"host content-length transfer-encoding content-type x-amz-target authorization content-location content-range "
+    b"etag max-forwards server user-agent".split()
 )
+_TARGET = re.compile(rb"/|[A-Za-z]+://(?:[^/?#]*@)?(?:\[[0-9A-Fa-f:.]+]|[^][/?#:@]+)(?::[0-9]*)?(?:[/?#]|\Z)")
+"""The start of a path, or of a URL with a host (RFC 9112, 3.2)."""
 _ENCODED = re.compile(rb"gzip|deflate|compress|br|zstd|aws-chunked", re.IGNORECASE)
 """Content codings that change the body. Others are ignored: some clients name their character set there."""
 _LENGTH_DIGITS_MAX = 18
 
 
-def find_violation(
-    method: bytes,
-    target: bytes,
-    is_http_11: bool,
-    headers: Headers,
-    limits: HttpLimits,
-    methods: frozenset[bytes] | None = METHODS,
-) -> HttpError | None:
-    """Returns why the request is refused; None when it is not. `methods` None = any."""
-    size = len(target) + sum(len(name) + len(value) + 4 for name, value in headers)
-    if len(headers) > limits.headers_max or size > limits.header_bytes_max:
-        return RequestHeaderFieldsTooLarge()
-    if methods is not None and method not in methods:
-        return MethodNotAllowed()
-    head: dict[bytes, bytes] = {}
-    for name, value in headers:
-        lower = name.lower()
-        if lower in head and lower in _ONCE:
-            return BadRequest(f"The header field {lower.decode('latin-1')} is given more than once.")
-        head[lower] = value
-    return _find_header_violation(head, is_http_11, limits)
+def check_head(head: RequestHead, limits: HttpLimits, *, is_page: bool) -> None:
+    """Raises HttpError if the request is refused. A page may be asked for with any method."""
+    if is_page and other_services.find_service(Request(head.method, head.target, head.headers), head.fields) == "S3":
+        raise BadRequest(other_services.explain("S3"))  # A bucket may be named `health` or `metrics`.
+    size = len(head.target) + sum(len(name) + len(value) + 4 for name, value in head.headers)
+    if len(head.headers) > limits.headers_max or size > limits.header_bytes_max:
+        raise RequestHeaderFieldsTooLarge
+    if not is_page and head.method not in _METHODS:
+        raise MethodNotAllowed
+    if head.repeats_name:
+        for name, count in Counter(name.lower() for name, _ in head.headers).items():
+            if count > 1 and name in _ONCE:
+                raise BadRequest(f"The header field {name.decode()} is given more than once.")
+    _check_fields(head.fields, head.is_http_11, limits)
+    if not (_TARGET.match(head.target) or (head.method, head.target) == (b"OPTIONS", b"*")):
+        raise BadRequest(MALFORMED)
 
 
-def _find_header_violation(head: dict[bytes, bytes], is_http_11: bool, limits: HttpLimits) -> HttpError | None:
+def _check_fields(head: Head, is_http_11: bool, limits: HttpLimits) -> None:
     if is_http_11 and b"host" not in head:
-        return BadRequest("The header field host is missing.")
+        raise BadRequest("The header field host is missing.")
     coding = head.get(b"transfer-encoding")
     if coding is not None and (not is_http_11 or coding.strip().lower() != b"chunked" or b"content-length" in head):
-        return BadRequest(
+        raise BadRequest(
             "The length of the body is not clear. Send either Content-Length or, with HTTP/1.1, "
             "Transfer-Encoding: chunked."
         )
     if _ENCODED.search(head.get(b"content-encoding", b"")):
-        return UnsupportedContentEncoding()
+        raise UnsupportedContentEncoding
     length = head.get(b"content-length")
     if length is not None and not (length.isdigit() and len(length) <= _LENGTH_DIGITS_MAX):
-        return BadRequest("Content-Length is not a number.")
+        raise BadRequest("Content-Length is not a number.")
     if length is not None and int(length) > limits.body_bytes_max:
-        return RequestEntityTooLarge(limits.body_bytes_max)
-    return None
+        raise RequestEntityTooLarge(limits.body_bytes_max)

@@ -5,15 +5,13 @@ import asyncio
 import json
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from typing import NamedTuple, cast
+from typing import NamedTuple
 
-from cqs.api.errors import HttpError
-from cqs.api.http.framing import HeadReader, frame_body
-from cqs.api.http.limits import HttpLimits, find_violation
-from cqs.api.http.responses import ReplyWriter, announce_close
+from cqs.api.http.framing import CLOSE, RequestHead, frame_body
+from cqs.api.http.limits import HttpLimits, check_head
+from cqs.api.http.responses import ReplyWriter, announce
 from cqs.api.http.site import Site
-from cqs.api.protocol import other_services
-from cqs.api.request import Reply, Request, index_headers
+from cqs.api.request import Reply
 from cqs.util.disclosure import HttpRequest, redact_refusal
 
 RECOGNIZE_S_MAX = 0.5
@@ -58,41 +56,21 @@ def answer_probe(site: Site, path: str, *, is_operator: bool) -> Answer:
     return _answer_localstack(path, is_ready=not site.why_not_ready())
 
 
-class EarlyProbe(asyncio.Protocol):
-    """Writes one response, and closes the connection."""
-
-    def __init__(self, response: bytes) -> None:
-        self._response = response
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        cast(asyncio.Transport, transport).write(self._response)
-        transport.close()
-
-
-def answer_early(site: Site, received: bytes, limits: HttpLimits) -> EarlyProbe | None:
-    """Returns a protocol that answers a connection's input without aiohttp, if that is exactly one probe without a
-    query or a body, and all is well. Anything else is for the router, which knows who may read of a problem."""
-    head, rest = HeadReader(limits.header_bytes_max), bytearray(received)
-    try:
-        if not head.read(rest) or rest:
-            return None
-    except HttpError:
+def answer_early(site: Site, head: RequestHead, limits: HttpLimits) -> bytes | None:
+    """Returns a last response for the connection without aiohttp, if the request is a probe without a query or a body,
+    and all is well. Anything else is for the router, which knows who may read of a problem. Raises HttpError."""
+    path = head.target.decode("latin-1")
+    if not site.is_ready_before_loading or head.method not in (b"GET", b"HEAD") or path not in PROBE_PATHS:
         return None
-    request, path = Request(head.method, bytes(head.target), head.headers), head.target.decode("latin-1")
-    if (
-        head.method not in (b"GET", b"HEAD")
-        or path not in PROBE_PATHS
-        or find_violation(head.method, request.target, head.version != "1.0", head.headers, limits, None)
-        or not frame_body(head.headers, limits.header_bytes_max).is_complete
-        or other_services.find_service(request, index_headers(head.headers))
-    ):
+    check_head(head, limits, is_page=True)
+    if not frame_body(head, limits.header_bytes_max, is_decoded=False).is_complete:
         return None
     status, state = answer_probe(site, path, is_operator=False)
     if status != 200 or "troubles" in state:
         return None
     body = json.dumps(state).encode()
     reply = Reply(status, [(b"Content-Type", b"application/json; charset=utf-8")], body * (head.method == b"GET"))
-    return EarlyProbe(ReplyWriter().serialize(announce_close(reply), 0.0, len(body)))
+    return ReplyWriter().serialize(announce(reply, CLOSE), 0.0, len(body))
 
 
 def _describe_health(problem: str, facts: Mapping[str, str], troubles: Sequence[str] = ()) -> Answer:

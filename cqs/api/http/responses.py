@@ -1,5 +1,4 @@
-"""Writes the responses of the fast path, which serves simple requests without aiohttp. They have the header fields that
-aiohttp would write, in its order. All responses of one event-loop iteration are written together at its end.
+"""Serializes the API's replies as HTTP. All responses of one event-loop iteration are written together at its end.
 
     turn   read a ─ answer ─┐  read b ─ answer ─┐  read c ─ answer ─┐
                             └──────── put ──────┴───────────────────┴─► write a, b, c
@@ -16,16 +15,17 @@ from math import inf
 
 from msgspec.structs import replace
 
-from cqs.api.protocol.codec import REQUEST_ID
-from cqs.api.protocol.json import CONTENT_TYPE_FIELD
 from cqs.api.request import SLICE_BYTES, Reply
 
 SERVER = "cqs"
+CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
+TIMED_OUT = b"HTTP/1.1 408 Request Timeout\r\nConnection: close\r\nContent-Length: 0\r\n\r\n"
 _STATUS_LINES = {status.value: f"HTTP/1.1 {status.value} {status.phrase}\r\n".encode() for status in HTTPStatus}
 _END = f"Server: {SERVER}\r\nContent-Length: %d\r\nDate: %b\r\n\r\n%b".encode()
 _ANY = b"%b%b" + _END
-_JSON_RESULT = b"%b%b: %%b\r\n%b: %b\r\n%b" % (_STATUS_LINES[200], REQUEST_ID, *CONTENT_TYPE_FIELD, _END)
-"""The form of nearly every response."""
+_NO_CONTENT = _STATUS_LINES[204] + f"%bServer: {SERVER}\r\nDate: %b\r\n\r\n".encode()
+_RESULT = _STATUS_LINES[200] + b"%b: %b\r\n%b: %b\r\n" + _END
+"""The form of nearly every response. Its two fields are the request's id and the content type."""
 
 
 class ReplyWriter:
@@ -45,15 +45,17 @@ class ReplyWriter:
         if length > SLICE_BYTES:
             body = body[:SLICE_BYTES]
         if reply.status == 200 and len(headers) == 2:
-            (name, request_id), other = headers
-            if name is REQUEST_ID and other is CONTENT_TYPE_FIELD:
-                return _JSON_RESULT % (request_id, length, self._date, body)
+            (first, first_value), (second, second_value) = headers
+            return _RESULT % (first, first_value, second, second_value, length, self._date, body)
         fields = b"".join([b"%b: %b\r\n" % field for field in headers])
+        if reply.status == 204:
+            return _NO_CONTENT % (fields, self._date)
         return _ANY % (_STATUS_LINES[reply.status], fields, length, self._date, body)
 
 
-def announce_close(reply: Reply) -> Reply:
-    return replace(reply, headers=[*reply.headers, (b"Connection", b"close")])
+def announce(reply: Reply, option: bytes) -> Reply:
+    """Returns the reply with a Connection field of this value."""
+    return replace(reply, headers=[*reply.headers, (b"Connection", option)])
 
 
 REPLIES_MAX = 32

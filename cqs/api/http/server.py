@@ -1,10 +1,10 @@
-"""The API's HTTP server, built on aiohttp: accepts connections and ends them.
+"""The API's HTTP server: accepts connections, holds what they share, and ends them.
 
-socket ─► acceptor ─► FastConnection: simple requests ──────────────────────────► dispatch
-                      └► Connection (deadlines, limits): all others ─► aiohttp ─► Router
+socket ─► acceptor ─► Connection ─┬► a call of the API ─► the dispatcher
+                                  └► a page ─► Router ─► aiohttp
 
 aiohttp, the router and the mounted applications take a third of a start, so a server may load them after it. Only the
-requests that need them wait for that; a health probe need not (`cqs.api.http.probes`).
+requests that may need them wait for that; a health probe need not (`cqs.api.http.probes`).
 """
 
 from __future__ import annotations
@@ -14,51 +14,59 @@ import contextlib
 import functools
 import socket
 import ssl
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Sequence
 from typing import TYPE_CHECKING
 
-from cqs.api.forwarding.handshake import PREFACE, Greeter, Host
+from cqs.api.forwarding.handshake import Greeter, Host
 from cqs.api.http.acceptors import Acceptor, TlsAcceptor
 from cqs.api.http.connection import Connection
 from cqs.api.http.connections import Connections
-from cqs.api.http.fast_path import FastConnection, FastPath
 from cqs.api.http.limits import DEFAULT_LIMITS, HttpLimits
 from cqs.api.http.memory_budget import MemoryBudget
-from cqs.api.http.probes import answer_early
+from cqs.api.http.responses import Outbox, ReplyWriter
 from cqs.api.http.site import Site
+from cqs.api.pipeline import Pipeline
 from cqs.errors import CannotStart
 from cqs.util.imports import import_all
 
 if TYPE_CHECKING:
     from cqs.api.http.router import Router
 
+PATIENCE_S = 1.0
+"""How long a stopping server waits for a head that has begun, and for the first request of a connection."""
+_POLL_S = 0.01
+
 
 class HttpServer:
-    """Serves the API on sockets that are already listening."""
+    """Serves the API on sockets that are already listening. Belongs to the event loop in which it is made."""
 
-    def __init__(
-        self, site: Site, *, limits: HttpLimits = DEFAULT_LIMITS, host: Host | None = None, is_fast: bool = True
-    ) -> None:
-        """With `host`, the other server of a pair may forward requests to this one. With `is_fast`, simple requests
-        bypass aiohttp."""
-        self._site = site
-        self._limits = limits
-        self._host = host
+    def __init__(self, site: Site, *, limits: HttpLimits = DEFAULT_LIMITS, host: Host | None = None) -> None:
+        """With `host`, the other server of a pair may forward requests to this one."""
+        self._use(site)
+        self.limits = limits
+        self.host = host
+        self.connections = Connections(limits, lambda: self.site.dispatcher.admission.answers.waiting_count > 0)
+        self.budget = MemoryBudget(limits.requests_bytes_max)
+        self.writer = ReplyWriter()
+        self.outbox = Outbox(asyncio.get_running_loop())
+        self.router: Router | None = None
+        self.is_stopping = False
         self._sweeping: asyncio.Task[None] | None = None
-        self._is_fast = is_fast
-        self._fast_path: FastPath | None = None
         self._listening: list[Acceptor] = []
         self._stop_s_max = 0.0
-        self.connections = Connections(limits, lambda: self._site.dispatcher.admission.answers.waiting_count > 0)
-        self.budget = MemoryBudget(limits.requests_bytes_max)
-        self._router: Router | None = None
         self._loading: asyncio.Task[None] | None = None
         self._is_loading = asyncio.Event()
+
+    def _use(self, site: Site) -> None:
+        self.site, self.pipeline = site, Pipeline(site.dispatcher, asyncio.get_running_loop())
+
+    def _list_clients(self) -> list[Connection]:
+        return [one for one in self.connections if isinstance(one, Connection)]
 
     @property
     def busy_count(self) -> int:
         """Returns how many requests are being served."""
-        return sum(isinstance(one, Connection | FastConnection) and one.is_busy for one in self.connections)
+        return sum(one.is_busy for one in self._list_clients())
 
     async def start(
         self,
@@ -75,15 +83,10 @@ class HttpServer:
         self._stop_s_max = stop_s_max
         if not is_lazy:
             await self.load()
-        self._fast_path = FastPath(
-            self._site.dispatcher, self.connections, self._limits, self.budget, self._fall_back, self._site.is_last
-        )
-        factory: Callable[[], asyncio.BaseProtocol] = (
-            functools.partial(FastConnection, self._fast_path) if self._is_fast else self.connection
-        )
+        factory = functools.partial(Connection, self)
         for listening in sockets:
             if tls is not None:
-                acceptor = TlsAcceptor(listening, factory, tls, self.connections, self._limits, is_shared=is_shared)
+                acceptor = TlsAcceptor(listening, factory, tls, self.connections, self.limits, is_shared=is_shared)
                 self._listening.append(acceptor)
             elif is_shared:
                 self._listening.append(Acceptor(listening, factory))
@@ -96,50 +99,48 @@ class HttpServer:
         CannotStart. Once the loading has begun, a cancellation does not end it."""
         with contextlib.suppress(TimeoutError):
             await asyncio.wait_for(self._is_loading.wait(), delay_s)
-        await asyncio.shield(self._begin_loading())
+        await asyncio.shield(self.begin_loading())
 
     def check_loading(self) -> None:
         """Raises CannotStart if the loading has failed, as it may while the server stops."""
         if self._loading is not None and self._loading.done():
             self._loading.result()
 
-    def _begin_loading(self) -> asyncio.Task[None]:
+    def begin_loading(self) -> asyncio.Task[None]:
+        """Returns the task that loads the router. When it ends, the connections that wait for it are resumed."""
         if self._loading is None:
             self._loading = asyncio.create_task(self._load_router())
+            self._loading.add_done_callback(self._resume_clients)
             self._is_loading.set()
         return self._loading
+
+    def _resume_clients(self, _: object) -> None:
+        for connection in self._list_clients():
+            connection.resume()
 
     async def _load_router(self) -> None:
         try:
             await asyncio.to_thread(import_all, "cqs.api.http.router")
             from cqs.api.http.router import Router
 
-            router = Router(self._site, self._limits, self.budget)
+            router = Router(self.site, self.limits)
             await router.start()
         except Exception as error:
             raise CannotStart(f"A part of CQS can't be loaded ({error!r}); install it again.") from error
-        self._router = router
-        for connection in self.connections:
-            if isinstance(connection, Connection):
-                connection.begin(router)
+        self.router = router
 
     @contextlib.asynccontextmanager
     async def serve_instead(self, site: Site, stop_s_max: float) -> AsyncIterator[None]:
         """Serves another site within the block, and then waits up to `stop_s_max` for that site's mounted applications.
         Connections stay open, and calls in progress end at the site where they began."""
-        assert self._fast_path is not None and self._router is not None
-        before = self._site
-        async with self._router.serve_instead(site, stop_s_max):
+        assert self.router is not None
+        before = self.site
+        async with self.router.serve_instead(site, stop_s_max):
             self._use(site)
             try:
                 yield
             finally:
                 self._use(before)
-
-    def _use(self, site: Site) -> None:
-        assert self._fast_path is not None
-        self._site, self._fast_path.is_last = site, site.is_last
-        self._fast_path.use(site.dispatcher)
 
     async def stop(self) -> None:
         """Stops accepting, answers what was accepted, closes; aborts connections still unread by then. Idempotent."""
@@ -154,32 +155,30 @@ class HttpServer:
             listening.close()
         await asyncio.gather(*(acceptor.settle() for acceptor in self._listening))
         self._listening.clear()
-        if self._fast_path is not None:
-            await self._fast_path.stop(self._stop_s_max)
+        await self._stop_calls(until_s)
         if self._loading is not None:
             await asyncio.wait([self._loading])
         for connection in self.connections:
-            if isinstance(connection, Connection):
-                connection.stop()
-            elif isinstance(connection, Greeter):
+            if isinstance(connection, Greeter):
                 connection.abort()
-        self._site.on_stop()
-        if self._router is not None:
-            await self._router.stop(self._stop_s_max)
+        self.site.on_stop()
+        if self.router is not None:
+            await self.router.stop(self._stop_s_max)
         await unread.drain(until_s)
         aborting.cancel()
 
-    def _fall_back(self, received: bytes) -> asyncio.Protocol:
-        if self._host is not None and self._fast_path is not None and received.startswith(PREFACE):
-            return Greeter(self._host, self.connections, functools.partial(FastConnection, self._fast_path))
-        is_early = self._router is None and self._site.is_ready_before_loading
-        return (is_early and answer_early(self._site, received, self._limits)) or self.connection()
+    async def _stop_calls(self, until_s: float) -> None:
+        """Has each connection close after its request, and waits for all but those that serve a page. Cancels the calls
+        that are left at `until_s`."""
+        self.is_stopping, loop = True, asyncio.get_running_loop()
+        for connection in self._list_clients():
+            connection.stop(is_patient=True)
+            loop.call_later(PATIENCE_S, connection.stop)
+        while any(map(_is_awaited, self.connections)) and loop.time() < until_s:  # noqa: ASYNC110
+            await asyncio.sleep(_POLL_S)
+        for connection in filter(_is_awaited, self._list_clients()):
+            connection.cancel()
 
-    def connection(self) -> Connection:
-        """Returns a protocol for one new connection."""
-        connection = Connection(self.connections, self._limits, self.budget)
-        if self._router is None:
-            self._begin_loading()
-        else:
-            connection.begin(self._router)
-        return connection
+
+def _is_awaited(connection: object) -> bool:
+    return isinstance(connection, Connection) and not connection.is_serving_page

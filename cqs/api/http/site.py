@@ -49,13 +49,11 @@ class Site:
     disabled: Mapping[str, str] = field(default_factory=dict)
     """Why a route is off, by path prefix. A mount takes precedence."""
     is_shedding: Callable[[], bool] = bool
-    """Whether even a successful call ends its connection."""
+    """Whether even a successful call ends its connection. It is called for nearly every reply."""
     on_stop: Callable[[], None] = lambda: None
     """Called when a stopping server takes no more requests, before it waits for the handlers that run."""
 
-    def is_last(self, reply: Reply) -> bool:
-        """Returns whether the connection ends with this reply, because the server can't serve. The client's next
-        attempt then needs a new one, which a balancer of connections or DNS can lead to another server."""
-        if reply.status != 503:
-            return self.is_shedding()
-        return STANDBY in reply.headers or bool(self.why_not_ready())
+    def cannot_serve(self, refusal: Reply) -> bool:
+        """Returns whether a reply with the status 503 ends its connection, because the server can't serve. The client's
+        next attempt then needs a new one, which a balancer of connections or DNS can lead to another server."""
+        return STANDBY in refusal.headers or bool(self.why_not_ready())

@@ -1,8 +1,9 @@
-"""Which request heads are simple. `tests/protocol/test_fast_path.py` compares the answers to all kinds."""
+"""Which request heads are simple. `tests/protocol/test_head_readers.py` compares the answers to all kinds."""
 
 import pytest
 
-from cqs.api.http.head_parser import USES_BEFORE_COMPILING, HeadParser, SimpleHead
+from cqs.api.http.framing import RequestHead
+from cqs.api.http.head_parser import USES_BEFORE_COMPILING, HeadParser
 from cqs.api.http.limits import HttpLimits
 
 HEAD = b"POST /000000000000/orders HTTP/1.1\r\nHost: a:1\r\nContent-Length:  12\r\nX-Empty:\r\n%b\r\n"
@@ -22,7 +23,7 @@ def test_fields_are_named_in_lower_case_and_lose_leading_spaces(parse):
     usual, other = HEAD % b"A:  c: d\r\n", HEAD % b"EXPECT:100-Continue\r\n"
 
     for head, more in [(usual, {b"a": b"c: d"}), (other, {b"expect": b"100-Continue"}), (usual, {b"a": b"c: d"})]:
-        parsed = SimpleHead(b"/000000000000/orders", fields | more, len(head), len(head) + 12, head is other)
+        parsed = RequestHead(b"POST", b"/000000000000/orders", fields | more, len(head), 12, head is other)
         assert parse(head) == parse(head + b"\r\nB: body\r\n\r\n") == parsed
 
 
@@ -55,7 +56,7 @@ def test_a_head_must_be_complete_and_within_the_limits(parse):
         b"\r\n".join(b"A%d: b" % number for number in range(62)),
     ],
 )
-def test_anything_unusual_is_left_to_aiohttp(parse, lines):
+def test_anything_unusual_is_left_to_the_general_reader(parse, lines):
     assert parse(HEAD % (lines + b"\r\n")) is None
 
 

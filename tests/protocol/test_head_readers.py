@@ -1,7 +1,8 @@
-"""Both lanes give the same responses: status, every header field in order, and body, byte for byte.
+"""A request gets the same response whichever reader parses its head: status, every header field in order, and body.
 
-Two worlds with the same ids and the same time get the same bytes in the same pieces: one through the fast lane with
-aiohttp behind it, the other through aiohttp alone. Only the Date field may differ.
+Two worlds with the same ids and the same time get the same bytes in the same pieces. One gets an empty line first,
+which the pattern for simple heads does not accept, so that the general reader parses the head. Only the Date field may
+differ.
 """
 
 import asyncio
@@ -14,7 +15,6 @@ import msgspec
 import pytest
 
 from cqs.api import operations
-from cqs.api.http.limits import HttpLimits
 from cqs.api.request import Request
 from tests.protocol import corpus_form, corpus_http, corpus_json, corpus_messages, corpus_queues
 from tests.protocol.case import Case, Meaning
@@ -63,13 +63,15 @@ def raws_of(corpus: object) -> Iterator[Raw]:
         yield from (case for case in value if isinstance(case, Raw)) if isinstance(value, list) else ()
 
 
-async def both(streams: Sequence[Sequence[bytes]], bounds: HttpLimits | None = None) -> None:
-    """Sends every stream on both lanes and compares the responses."""
-    fast, slow = await make_world(), await make_world()
-    async with fast.listening(bounds) as fast_door, slow.listening(bounds, is_fast=False) as slow_door:
-        for pieces in streams:
-            through_lane, through_reference = await asyncio.gather(heard(fast_door, pieces), heard(slow_door, pieces))
-            assert through_lane == through_reference, b"".join(pieces)
+async def both(streams: Sequence[Sequence[bytes]]) -> None:
+    """Sends every stream to both readers and compares the responses."""
+    one, other = await make_world(), await make_world()
+    async with one.listening() as door, other.listening() as other_door:
+        for first, *rest in streams:
+            usual, general = await asyncio.gather(
+                heard(door, [first, *rest]), heard(other_door, [b"\r\n" + first, *rest])
+            )
+            assert usual == general, b"".join([first, *rest])
 
 
 async def test_the_corpora_of_bad_and_good_requests_get_the_same_answers() -> None:
