@@ -21,8 +21,8 @@ class Announcements:
     """Sends and receives one node's announcements, and keeps each until it has been stored or applied. Belongs to one
     event loop."""
 
-    def __init__(self, coordination: Coordination) -> None:
-        self._coordination = coordination
+    def __init__(self, coordination: Coordination, *, has_peers: bool = True) -> None:
+        self._coordination, self._has_peers = coordination, has_peers
         self._publishing = 0
         self.outbox: list[Announcement] = []
         self.inbox: list[Announcement] = []
@@ -34,7 +34,9 @@ class Announcements:
 
     async def publish(self, announcement: Announcement) -> None:
         """Announces now if possible, else at a later heartbeat. Postponed announcements go first; concurrent calls each
-        send their own. Never raises."""
+        send their own. A node without peers announces nothing. Never raises."""
+        if not self._has_peers:
+            return
         self.outbox.append(announcement)
         self._publishing += 1
         try:

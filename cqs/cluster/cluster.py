@@ -19,7 +19,7 @@ from cqs.cluster.membership import SKEW_MS_MAX, Membership
 from cqs.cluster.view import ViewVersion
 from cqs.model.features import NAMES, Feature
 from cqs.model.sharding.shard import Shard
-from cqs.store.coordination import Announcement, Coordination, MemoryCluster, MemoryCoordination, Node, keep_newest
+from cqs.store.coordination import Coordination, MemoryCluster, MemoryCoordination, Node, keep_newest
 from cqs.store.election import Election
 from cqs.store.global_store import GlobalStore
 from cqs.util.clock import Clock, SystemClock
@@ -124,24 +124,19 @@ class Cluster:
             await self.membership.leave()
 
 
-class _StandaloneCoordination(MemoryCoordination):
-    async def announce(self, announcement: Announcement) -> None:
-        """Drops the announcement, since no node would read it."""
-
-
 def build_standalone(
     clock: Clock | None = None, router: Router | None = None, election: Election | None = None
 ) -> Cluster:
     """Builds the cluster of a node that has no peers."""
     clock = clock or SystemClock()
-    coordination = _StandaloneCoordination(MemoryCluster(clock))
+    coordination = MemoryCoordination(MemoryCluster(clock))
     me = Node(name="alone", started_ms=clock.now_ms(), beat_ms=clock.now_ms(), is_open=True)
     leadership = Leadership(coordination, clock, _LEADER, me.name).hold_forever()
     return Cluster(
         clock,
         coordination,
         Membership(coordination, clock, me),
-        Announcements(coordination),
+        Announcements(coordination, has_peers=False),
         leadership=leadership,
         bootstrap=Leadership(coordination, clock, _BOOTSTRAP, me.name),
         maintenance=leadership,

@@ -71,8 +71,6 @@ class CensusRecorder:
         """The unseen shards may have been sent to until this time."""
         self._idle_ms = 0
         """The idle shards were still empty at this time."""
-        self._idle: list[int] = []
-        """The shards that have yet to be checked for a failed mark."""
         self._watched_ms = 0
         """All sends until this time are known; 0 = any shard may hold messages."""
         self._dropped = journal.dropped
@@ -231,11 +229,10 @@ class CensusRecorder:
             for census in self._shards.values():
                 census.forget_records(are_dropped=False)
 
-    async def _watch_sends(self) -> None:
-        """Adds the shards that were sent to since the last round, or all if that is unknown. Raises
-        StoreUnavailable."""
+    async def _watch_sends(self, marked: Iterable[Queue] = ()) -> None:
+        """Adds the marked shards and those that were sent to since the last round, or all if that is unknown."""
         engine, activity, registry = self._engine, self._engine.coherence.activity, self._engine.registry
-        sent_to = await self._read_marks()
+        sent_to = list(marked)
         sent_ms = ids.ms_of(engine.addresses.next()) + find_skew_ms(engine)  # Addresses may be ahead of the clock.
         if not self._watched_ms:
             self._plan_repeat()
@@ -250,15 +247,6 @@ class CensusRecorder:
         for shard in sent_to:
             self._follow(shard.storage_id).sent_ms = sent_ms
 
-    async def _read_marks(self) -> list[Queue]:
-        """Returns the shards that any node has lately sent to, and notes if marks may have been missed. Raises
-        StoreUnavailable."""
-        activity = self._engine.coherence.activity
-        await activity.read()
-        if self._engine.clock.now_ms() - self._watched_ms >= MARK_MS:
-            self._watched_ms = 0
-        return activity.list_marked()
-
     def _follow(self, storage_id: int) -> ShardCensus:
         """Returns a shard's census, which it begins if the shard was idle or unseen."""
         if (census := self._shards.get(storage_id)) is None:
@@ -269,12 +257,11 @@ class CensusRecorder:
         return census
 
     def _take_idle(self) -> list[int]:
-        idle = self._idle or [shard.storage_id for shard in self._engine.registry.list_shards()]
-        self._idle = idle[IDLE_SHARDS:]
-        return [storage_id for storage_id in idle[:IDLE_SHARDS] if storage_id not in self._shards]
+        """Returns the idle shards to check for sends that this node has not heard of."""
+        return []
 
     def _get_shards_max(self) -> int:
-        return CLUSTER_ROUND_SHARDS
+        return ROUND_SHARDS
 
     async def _count_all(self, storage_ids: Iterable[int], *, may_go_on: bool) -> None:
         """Gives each shard a turn, within a round's limits. With `may_go_on`, it gets more until its pass ends."""
@@ -313,14 +300,27 @@ class CensusRecorder:
         return count
 
 
-class StandaloneCensusRecorder(CensusRecorder):
-    """Serves a node without peers, whose journal knows every send. So it reads neither marks nor idle shards."""
+class ClusterCensusRecorder(CensusRecorder):
+    """Also learns of other nodes' sends from their marks, and reads a few idle shards in each round."""
 
-    async def _read_marks(self) -> list[Queue]:
-        return []
+    def __init__(self, engine: Engine, journal: Journal) -> None:
+        super().__init__(engine, journal)
+        self._idle: list[int] = []
+        """The shards that have yet to be checked for a failed mark."""
+
+    async def _watch_sends(self, marked: Iterable[Queue] = ()) -> None:
+        """Adds the shards that any node has lately sent to, and notes if marks may have been missed. Raises
+        StoreUnavailable."""
+        activity = self._engine.coherence.activity
+        await activity.read()
+        if self._engine.clock.now_ms() - self._watched_ms >= MARK_MS:
+            self._watched_ms = 0
+        await super()._watch_sends([*marked, *activity.list_marked()])
 
     def _take_idle(self) -> list[int]:
-        return []
+        idle = self._idle or [shard.storage_id for shard in self._engine.registry.list_shards()]
+        self._idle = idle[IDLE_SHARDS:]
+        return [storage_id for storage_id in idle[:IDLE_SHARDS] if storage_id not in self._shards]
 
     def _get_shards_max(self) -> int:
-        return ROUND_SHARDS
+        return CLUSTER_ROUND_SHARDS

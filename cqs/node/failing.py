@@ -32,40 +32,15 @@ PAUSE_FACTOR = 9
 """The pause after a queue, as a multiple of the time that it took, up to CHECK_S."""
 
 
-class FailureFinder:
-    """Keeps `Redeliveries.failing` up to date."""
+class Sampler:
+    """Watches the messages that other nodes redeliver, by sampling those in flight."""
 
     def __init__(self, engine: Engine) -> None:
         self._engine, self._redeliveries = engine, engine.metrics.redeliveries
         self._unsampled: deque[int] = deque()
-        """The uids of the queues that wait for their turn to be sampled."""
+        """The uids of the queues that wait for their turn."""
 
-    def build_loop(self) -> Loop:
-        return Loop("failing", "Messages that keep failing are not detected.", self.step, CHECK_S, self._engine.clock)
-
-    async def step(self) -> None:
-        """Checks each queue that has watched messages. Forgets those that are gone or paused, and the queues of topics,
-        whose retries are deliberate."""
-        engine, clock, by_uid = self._engine, self._engine.clock, self._redeliveries.by_uid
-        sampled = self._choose_sampled()
-        for uid in sampled.union(by_uid, self._redeliveries.streaks, self._redeliveries.failing):
-            queue, began_s = engine.registry.of_uid(uid), clock.monotonic_s()
-            if queue is None or queue.account in INTERNAL_ACCOUNTS or queue.is_paused(clock.now_ms()):
-                self._redeliveries.forget(uid)
-                continue
-            with isolate(queue.arn, retry_s=8 * CHECK_S):
-                if uid in sampled:
-                    await self._sample(queue)
-                await self._check(queue)
-                with suppress(StoreUnavailable):
-                    if (streak := self._redeliveries.streaks.get(uid)) and not await self._check_streak(queue, streak):
-                        self._redeliveries.streaks.pop(uid, None)
-            self._publish(queue)
-            report_progress(CHECK_S)
-            await clock.sleep(min(PAUSE_FACTOR * (clock.monotonic_s() - began_s), CHECK_S))
-        self._redeliveries.count = sum(len(watched) for shards in by_uid.values() for watched in shards.values())
-
-    def _choose_sampled(self) -> set[int]:
+    def choose(self) -> set[int]:
         """Returns the uids of the next queues that have messages in flight, and one old enough to be watched."""
         engine = self._engine
         if not self._unsampled:
@@ -74,13 +49,45 @@ class FailureFinder:
             self._unsampled.extend(one.uid for one in held if (one.counts.oldest_ms or old_ms) < old_ms)
         return {self._unsampled.popleft() for _ in range(min(SAMPLED_QUEUES_MAX, len(self._unsampled)))}
 
-    async def _sample(self, queue: Queue) -> None:
+    async def sample(self, queue: Queue) -> None:
         for shard in queue.list_readable():
             with suppress(CacheUnavailable):
                 page = await self._engine.cache.browse(shard_of(shard), State.IN_FLIGHT, None, SAMPLED_MAX)
                 for one in sorted(page.entries, key=attrgetter("sequence")):
                     if one.receive_count > 1 and one.first_receive_ms:
                         self._redeliveries.record(shard, one, self._engine.clock.now_ms(), one.visible_ms)
+
+
+class FailureFinder:
+    """Keeps `Redeliveries.failing` up to date."""
+
+    def __init__(self, engine: Engine, sampler: Sampler | None = None) -> None:
+        self._engine, self._redeliveries, self._sampler = engine, engine.metrics.redeliveries, sampler
+
+    def build_loop(self) -> Loop:
+        return Loop("failing", "Messages that keep failing are not detected.", self.step, CHECK_S, self._engine.clock)
+
+    async def step(self) -> None:
+        """Checks each queue that has watched messages. Forgets those that are gone or paused, and the queues of topics,
+        whose retries are deliberate."""
+        engine, clock, by_uid = self._engine, self._engine.clock, self._redeliveries.by_uid
+        sampled = self._sampler.choose() if self._sampler else set()
+        for uid in sampled.union(by_uid, self._redeliveries.streaks, self._redeliveries.failing):
+            queue, began_s = engine.registry.of_uid(uid), clock.monotonic_s()
+            if queue is None or queue.account in INTERNAL_ACCOUNTS or queue.is_paused(clock.now_ms()):
+                self._redeliveries.forget(uid)
+                continue
+            with isolate(queue.arn, retry_s=8 * CHECK_S):
+                if self._sampler and uid in sampled:
+                    await self._sampler.sample(queue)
+                await self._check(queue)
+                with suppress(StoreUnavailable):
+                    if (streak := self._redeliveries.streaks.get(uid)) and not await self._check_streak(queue, streak):
+                        self._redeliveries.streaks.pop(uid, None)
+            self._publish(queue)
+            report_progress(CHECK_S)
+            await clock.sleep(min(PAUSE_FACTOR * (clock.monotonic_s() - began_s), CHECK_S))
+        self._redeliveries.count = sum(len(watched) for shards in by_uid.values() for watched in shards.values())
 
     async def _check(self, queue: Queue) -> None:
         by_shard = self._redeliveries.by_uid.get(queue.uid, {})
@@ -145,13 +152,6 @@ class FailureFinder:
             found = {one.address: one for one in await self._engine.cache.lookup(shard_of(shard), addresses) if one}
         stored = await self._engine.coherence.entries.load(shard, [one for one in addresses if one not in found])
         return found | {one.address: one for one in stored}
-
-
-class StandaloneFailureFinder(FailureFinder):
-    """Serves a node without peers, which sees every delivery itself, and so samples nothing."""
-
-    def _choose_sampled(self) -> set[int]:
-        return set()
 
 
 def _update(one: Watched, entry: Entry | None, now_ms: int) -> bool:

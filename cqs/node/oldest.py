@@ -58,8 +58,8 @@ class _Due:
 
 
 class OldestRecorder:
-    """Writes the time of each queue's oldest stored message to the journal, for the audit. It learns of sends from a
-    cluster's marks. Belongs to one engine. Its dictionaries are by the queues' uids."""
+    """Writes the time of each queue's oldest stored message to the journal, for the audit. It learns of sends from the
+    journal. Belongs to one engine. Its dictionaries are by the queues' uids."""
 
     def __init__(self, engine: Engine, journal: Journal) -> None:
         self._engine, self._journal = engine, journal
@@ -68,9 +68,9 @@ class OldestRecorder:
         """The address whose time was recorded last."""
         self._unseen: list[int] | None = None
         """The queues that this pass has not read, the most urgent last; None = this node has not taken up the work."""
-        self._pass_began_ms = self._known_ms = 0
+        self._known_ms = 0
         """A queue that is not due holds nothing that was stored before `_known_ms`."""
-        self._behind_ms = LATE_MS_MAX + SKEW_MS_MAX
+        self._behind_ms = 0 if engine.cluster.election is None else SKEW_MS_MAX  # A failover may bring another clock.
 
     def build_loop(self) -> Loop:
         """Returns a loop that makes a round for each journal file, and at least one in PERIOD_MS."""
@@ -105,11 +105,13 @@ class OldestRecorder:
 
     def _split(self, uids: list[int]) -> list[list[int]]:
         """Returns the queues in the batches in which they are read."""
-        return [[uid] for uid in uids]
+        return [uids]
 
     def _take_arrivals(self) -> None:
-        """Empties the journal's list of this node's sends, which the marks cover."""
-        self._journal.take_arrivals()
+        """Makes the queues due that this node has sent to."""
+        arrivals, now_ms = self._journal.take_arrivals(), self._engine.clock.now_ms()
+        for uid, address in arrivals.items():
+            self._add_due(uid, address, now_ms)
 
     def _add_due(self, uid: int, start: int, sent_ms: int) -> None:
         known = self._due.get(uid)
@@ -126,13 +128,9 @@ class OldestRecorder:
         return list(self._due)
 
     def _take_unread(self, now_ms: int) -> list[int]:
-        """Returns the next queues of the pass and the marked ones, and moves `_known_ms` on when the pass ends."""
-        if self._unseen is None or (not self._unseen and now_ms - self._pass_began_ms >= PASS_MS):
-            self._pass_began_ms, self._unseen = now_ms, self._list_all()
-        added = self._unseen[-UNSEEN_AT_ONCE:] + [queue.uid for queue in self._engine.coherence.activity.list_marked()]
-        del self._unseen[-UNSEEN_AT_ONCE:]
-        if not self._unseen:
-            self._known_ms = self._pass_began_ms
+        """Returns the queues of which this node knows too little: all at first, and none afterwards."""
+        added = self._list_all() if self._unseen is None else []
+        self._unseen, self._known_ms = [], now_ms
         return added
 
     def _list_all(self) -> list[int]:
@@ -172,23 +170,26 @@ class OldestRecorder:
         return queues
 
 
-class StandaloneOldestRecorder(OldestRecorder):
-    """Serves a node without peers, whose journal knows every send. It reads all due queues at once, and makes only
-    one pass over the others."""
+class ClusterOldestRecorder(OldestRecorder):
+    """Learns of all nodes' sends from their marks, and passes over the other queues again and again. It reads one queue
+    at a time."""
 
     def __init__(self, engine: Engine, journal: Journal) -> None:
         super().__init__(engine, journal)
-        self._behind_ms = 0 if engine.cluster.election is None else SKEW_MS_MAX  # A failover may bring another clock.
+        self._behind_ms, self._pass_began_ms = LATE_MS_MAX + SKEW_MS_MAX, 0
 
     def _split(self, uids: list[int]) -> list[list[int]]:
-        return [uids]
+        return [[uid] for uid in uids]
 
     def _take_arrivals(self) -> None:
-        arrivals, now_ms = self._journal.take_arrivals(), self._engine.clock.now_ms()
-        for uid, address in arrivals.items():
-            self._add_due(uid, address, now_ms)
+        self._journal.take_arrivals()  # The marks cover them.
 
     def _take_unread(self, now_ms: int) -> list[int]:
-        added = self._list_all() if self._unseen is None else []
-        self._unseen, self._known_ms = [], now_ms
+        """Returns the next queues of the pass and the marked ones, and moves `_known_ms` on when the pass ends."""
+        if self._unseen is None or (not self._unseen and now_ms - self._pass_began_ms >= PASS_MS):
+            self._pass_began_ms, self._unseen = now_ms, self._list_all()
+        added = self._unseen[-UNSEEN_AT_ONCE:] + [queue.uid for queue in self._engine.coherence.activity.list_marked()]
+        del self._unseen[-UNSEEN_AT_ONCE:]
+        if not self._unseen:
+            self._known_ms = self._pass_began_ms
         return added

@@ -53,8 +53,9 @@ _Runs = dict[str, Run]
 
 
 class RunRecorder:
-    """Keeps the store's record of when each server ran, and copies it into the journal. It follows the heartbeats of a
-    cluster's nodes. Belongs to one event loop. `name` is the server's, in case it has no journal."""
+    """Keeps the store's record of when each server ran, and copies it into the journal. It serves one server,
+    or the active one of a pair, so nobody else writes the record meanwhile. Belongs to one event loop. `name` is the
+    server's, in case it has no journal."""
 
     def __init__(self, store: Store, cluster: Cluster, journal: Journal | None, name: str) -> None:
         self._store, self._cluster, self._clock, self._journal = store, cluster, cluster.clock, journal
@@ -68,17 +69,13 @@ class RunRecorder:
         )
         self._runs: _Runs | None = None
         """This data centre's runs as last read, or None before the first read."""
-        self._remote_runs: _Runs = {}
-        self._remote_nodes: list[Node] = []
-        """The live nodes of other data centres that keep no record."""
-        self._absences: dict[str, int] = {}
         self._journaled: set[Run] = set()
-        self._read_s = self._repeated_s = self._clock.monotonic_s()
+        self._repeated_s = self._clock.monotonic_s()
         if journal is not None:
             journal.run = self._me.id
 
     def _name_run(self, name: str) -> str:
-        return self._cluster.membership.me.incarnation
+        return f"{name} {self._cluster.membership.me.started_ms}"
 
     async def begin(self) -> None:
         """Adds this server's run to the record, or leaves that to the loop if the store fails or is slow."""
@@ -100,7 +97,7 @@ class RunRecorder:
         return Sleep(self._choose_pause_s())
 
     def _choose_pause_s(self) -> float:
-        return LOOK_S
+        return RENEW_MS / 1_000 if self._runs else LOOK_S
 
     async def end(self) -> None:
         """Notes that this server does nothing more. If that fails, another one will end the run."""
@@ -112,25 +109,16 @@ class RunRecorder:
     async def step(self) -> None:
         """Brings the record and the journal up to date. Raises StoreUnavailable, OutcomeUnknown."""
         now_s = self._clock.monotonic_s()
-        is_due = self._runs is None or self._is_outdated(now_s)
-        if is_due:
-            await self._read_remote()
-        revise = self._plan_revision()
-        if is_due or (self._runs and revise(self._runs) != self._runs):
-            await self._update(revise)
-            self._read_s = now_s
+        await self._revise()
         if now_s - self._repeated_s >= REPEAT_S:
             self._repeated_s = now_s
             self._journaled = {run for run in self._journaled if 0 < run.ended_ms < self._clock.now_ms() - RECENT_MS}
             self._write_all_runs()
 
-    def _is_outdated(self, now_s: float) -> bool:
-        """Returns whether the record must be read again, since other servers may have changed it."""
-        return now_s - self._read_s >= READ_S
-
-    def _plan_revision(self) -> Callable[[_Runs], _Runs]:
-        """Returns a function that brings a record up to date with what this server knows now."""
-        return partial(self._follow_heartbeats, self._look())
+    async def _revise(self) -> None:
+        """Brings the record up to date with what this server knows."""
+        if self._runs is None or (self._runs and self._follow_predecessors(self._runs) != self._runs):
+            await self._update(self._follow_predecessors)
 
     async def _update(self, revise: Callable[[_Runs], _Runs]) -> None:
         name = _name_record(self._cluster.datacenter)
@@ -143,6 +131,66 @@ class RunRecorder:
                 self._write_all_runs()
                 return
         raise StoreUnavailable("Other servers keep changing the record of runs.")
+
+    def _follow_predecessors(self, old: _Runs) -> _Runs:
+        """Adds this run and ends all others, since this server has the store to itself."""
+        me = self._me
+        if mine := old.get(me.id):
+            is_stale = me.term and self._clock.now_ms() - mine.noted_ms >= RENEW_MS
+            return old | {me.id: self._note(mine)} if is_stale else old
+        runs = list(old.values())
+        if runs and (last := max(runs, key=lambda run: run.term)).term:
+            runs += [
+                Run(id=f"term {term}", node="", began_ms=last.noted_ms, is_observed=True, term=term)
+                for term in range(last.term + 1, me.term)[:_TERMS_MAX]
+            ]
+        return {run.id: self._close(run) for run in runs} | {me.id: self._note(me)}
+
+    def _stop(self, old: _Runs) -> _Runs:
+        mine = old.get(self._me.id, self._me)
+        return old | {mine.id: self._close(replace(mine, ended_ms=0, is_stopped=True))}
+
+    def _close(self, run: Run) -> Run:
+        return run if run.ended_ms else self._note(replace(run, ended_ms=max(self._clock.now_ms(), run.began_ms)))
+
+    def _note(self, run: Run) -> Run:
+        return replace(run, noted_ms=max(self._clock.now_ms(), run.noted_ms + 1))
+
+    def _write_all_runs(self) -> None:
+        self._write_runs([*(self._runs or {}).values()])
+
+    def _write_runs(self, runs: list[Run]) -> None:
+        if self._journal is not None:
+            self._journal.record_runs([run for run in runs if run not in self._journaled])
+        self._journaled = set(runs)
+
+
+class ClusterRunRecorder(RunRecorder):
+    """Keeps the record together with the other nodes of a cluster, and follows their heartbeats."""
+
+    def __init__(self, store: Store, cluster: Cluster, journal: Journal | None, name: str) -> None:
+        super().__init__(store, cluster, journal, name)
+        self._remote_runs: _Runs = {}
+        self._remote_nodes: list[Node] = []
+        """The live nodes of other data centres that keep no record."""
+        self._absences: dict[str, int] = {}
+        self._read_s = self._repeated_s
+
+    def _name_run(self, name: str) -> str:
+        return self._cluster.membership.me.incarnation
+
+    def _choose_pause_s(self) -> float:
+        return LOOK_S
+
+    async def _revise(self) -> None:
+        now_s = self._clock.monotonic_s()
+        is_due = self._runs is None or now_s - self._read_s >= READ_S
+        if is_due:
+            await self._read_remote()
+        revise = partial(self._follow_heartbeats, self._look())
+        if is_due or (self._runs and revise(self._runs) != self._runs):
+            await self._update(revise)
+            self._read_s = now_s
 
     async def _read_remote(self) -> None:
         runs: _Runs = {}
@@ -180,53 +228,8 @@ class RunRecorder:
                 runs[key] = self._close(runs[key])
         return runs
 
-    def _stop(self, old: _Runs) -> _Runs:
-        mine = old.get(self._me.id, self._me)
-        return old | {mine.id: self._close(replace(mine, ended_ms=0, is_stopped=True))}
-
-    def _close(self, run: Run) -> Run:
-        return run if run.ended_ms else self._note(replace(run, ended_ms=max(self._clock.now_ms(), run.began_ms)))
-
-    def _note(self, run: Run) -> Run:
-        return replace(run, noted_ms=max(self._clock.now_ms(), run.noted_ms + 1))
-
     def _write_all_runs(self) -> None:
         self._write_runs([*(self._runs or {}).values(), *self._remote_runs.values()])
-
-    def _write_runs(self, runs: list[Run]) -> None:
-        if self._journal is not None:
-            self._journal.record_runs([run for run in runs if run not in self._journaled])
-        self._journaled = set(runs)
-
-
-class StandaloneRunRecorder(RunRecorder):
-    """Keeps the record for one server, or for the active one of a pair. Nobody else writes it meanwhile."""
-
-    def _name_run(self, name: str) -> str:
-        return f"{name} {self._cluster.membership.me.started_ms}"
-
-    def _choose_pause_s(self) -> float:
-        return RENEW_MS / 1_000 if self._runs else LOOK_S
-
-    def _is_outdated(self, now_s: float) -> bool:
-        return False
-
-    def _plan_revision(self) -> Callable[[_Runs], _Runs]:
-        return self._follow_predecessors
-
-    def _follow_predecessors(self, old: _Runs) -> _Runs:
-        """Adds this run and ends all others, since this server has the store to itself."""
-        me = self._me
-        if mine := old.get(me.id):
-            is_stale = me.term and self._clock.now_ms() - mine.noted_ms >= RENEW_MS
-            return old | {me.id: self._note(mine)} if is_stale else old
-        runs = list(old.values())
-        if runs and (last := max(runs, key=lambda run: run.term)).term:
-            runs += [
-                Run(id=f"term {term}", node="", began_ms=last.noted_ms, is_observed=True, term=term)
-                for term in range(last.term + 1, me.term)[:_TERMS_MAX]
-            ]
-        return {run.id: self._close(run) for run in runs} | {me.id: self._note(me)}
 
 
 def _name_record(datacenter: str) -> str:

@@ -22,9 +22,9 @@ from cqs.model.receipt import Receipts
 from cqs.model.sharding.meter import LoadMeter
 from cqs.model.sharding.policy import Periods
 from cqs.service.length.tally import Tallies
-from cqs.service.moves.table import MoveTable, StandaloneMoveTable
+from cqs.service.moves.table import MoveTable
 from cqs.service.pools.rules import read_sequence
-from cqs.service.topics.registry import StandaloneTopicRegistry, TopicRegistry
+from cqs.service.topics.registry import TopicRegistry, VersionCheck
 from cqs.service.topics.signing import SigningKeys
 from cqs.store.interface import Store
 from cqs.store.scans import StoreScans
@@ -121,7 +121,7 @@ class Engine:
     coalescer: Coalescer = field(init=False)
     meter: LoadMeter = field(init=False)
     tallies: Tallies = field(init=False)
-    moves: MoveTable = field(init=False)
+    moves: MoveTable = field(init=False, default_factory=MoveTable)
     topics: TopicRegistry = field(init=False)
     signing_keys: SigningKeys = field(init=False)
     coherence: Coherence = field(init=False)
@@ -162,8 +162,6 @@ class Engine:
         object.__setattr__(self, "coalescer", coalescer)
         object.__setattr__(self, "meter", LoadMeter(self.clock))
         object.__setattr__(self, "tallies", Tallies(self.clock))
-        is_standalone = self.cluster.is_standalone
-        object.__setattr__(self, "moves", StandaloneMoveTable() if is_standalone else MoveTable())
-        topics = (StandaloneTopicRegistry if is_standalone else TopicRegistry)(self.store, self.rng)
-        object.__setattr__(self, "topics", topics)
+        versions = None if self.cluster.is_standalone else VersionCheck(self.store)
+        object.__setattr__(self, "topics", TopicRegistry(self.store, self.rng, versions))
         object.__setattr__(self, "signing_keys", SigningKeys(self.store, self.key_ring))

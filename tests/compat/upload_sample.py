@@ -23,7 +23,7 @@ from unittest.mock import patch
 from pyspark.sql import SparkSession
 
 from cqs.cluster.cluster import build_clustered
-from cqs.node.runs import RunRecorder
+from cqs.node.runs import ClusterRunRecorder
 from cqs.store.coordination import MemoryCluster, MemoryCoordination, Node
 from cqs.store.memory import MemoryStore
 from cqs.telemetry.journal.archive import HOUR_MS, open_archive
@@ -69,7 +69,7 @@ class _Servers(Golden):
             name, coordination = journal.node, MemoryCoordination(shared, here)
             me = Node(name=name, started_ms=self.clock.now_ms(), beat_ms=0)
             cluster = build_clustered(coordination, self.clock, me, name, datacenter=here, remote_datacenters=[remote])
-            self.recorders.append(RunRecorder(self.store, cluster, journal, name))
+            self.recorders.append(ClusterRunRecorder(self.store, cluster, journal, name))
 
     def open(self) -> None:
         folder = self._directory / "journal"

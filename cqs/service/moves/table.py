@@ -43,11 +43,6 @@ class MoveTable:
         self.is_loaded = False
         """Whether the store's tasks have been read."""
 
-    @property
-    def is_current(self) -> bool:
-        """Whether a call may rely on the table without reading the store, where other nodes save tasks too."""
-        return False
-
     def get(self, handle: str) -> MoveTask | None:
         return self._tasks.get(handle)
 
@@ -111,11 +106,3 @@ class MoveTable:
     def wake_runner(self) -> None:
         """Makes the runner look for work again."""
         self.changed.set()
-
-
-class StandaloneMoveTable(MoveTable):
-    """Serves a node without peers, whose stored tasks nobody else changes."""
-
-    @property
-    def is_current(self) -> bool:
-        return self.is_loaded

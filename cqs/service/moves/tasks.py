@@ -314,7 +314,7 @@ def missing(parameter: str) -> ResourceNotFound:
 
 async def refresh(engine: Engine) -> None:
     """Reads what other nodes have changed into the table. Raises StoreUnavailable."""
-    if not engine.moves.is_current:
+    if not (engine.moves.is_loaded and engine.cluster.is_standalone):
         await load_all(engine)
 
 

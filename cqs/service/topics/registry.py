@@ -59,15 +59,26 @@ class KeptCount:
     logged_s: float = -math.inf
 
 
+class VersionCheck:
+    """Asks the store whether another node has changed a topic."""
+
+    def __init__(self, store: TopicCatalog) -> None:
+        self._store, self._reads = store, SerialCoalescer()
+
+    async def is_current(self, topic: Topic) -> bool:
+        """Returns whether the store has this version. Concurrent calls share a read, or those of publishes that are
+        then refused would take most of a slow store's time."""
+        version, _ = await self._reads.call(topic.key, (), lambda _: self._store.read_topic_version(topic.key))
+        return topic.version == version
+
+
 class TopicRegistry:
     """Reads and changes topics in the store, and caches those that were used recently. Methods raise what the store
-    raises. Belongs to one event loop."""
+    raises. Belongs to one event loop. A node with peers needs `versions`."""
 
-    def __init__(self, store: TopicCatalog, rng: random.Random) -> None:
-        self._store = store
-        self._rng = rng
+    def __init__(self, store: TopicCatalog, rng: random.Random, versions: VersionCheck | None = None) -> None:
+        self._store, self._rng, self._versions = store, rng, versions
         self._cached: LRUCache[TopicName, CompiledTopic] = LRUCache(CACHED_MAX)
-        self._version_reads = SerialCoalescer()
         self._matching = StepRunner("cqs-filters")
         self.dead_letter_queues = DeadLetterIndex(store)
         self.locks = KeyedLocks()
@@ -89,7 +100,7 @@ class TopicRegistry:
     async def find(self, key: TopicName) -> CompiledTopic | None:
         """Returns the topic with every change that was acknowledged before this call."""
         cached = self._cached.get(key)
-        if cached is not None and await self._is_current(cached.topic):
+        if cached is not None and (self._versions is None or await self._versions.is_current(cached.topic)):
             return cached
         async with self.locks[key]:
             return await self._load(key)
@@ -120,7 +131,7 @@ class TopicRegistry:
 
     async def _load(self, key: TopicName) -> CompiledTopic | None:
         cached = self._cached.get(key)
-        if cached is not None and await self._is_current(cached.topic):
+        if cached is not None and (self._versions is None or await self._versions.is_current(cached.topic)):
             return cached
         topic = await self._store.read_topic(key)
         if topic is None:
@@ -128,16 +139,3 @@ class TopicRegistry:
             return None
         loaded = self._cached[key] = CompiledTopic(topic)
         return loaded
-
-    async def _is_current(self, topic: Topic) -> bool:
-        """Returns whether the store has this version. Concurrent calls share a read, or those of publishes that are
-        then refused would take most of a slow store's time."""
-        version, _ = await self._version_reads.call(topic.key, (), lambda _: self._store.read_topic_version(topic.key))
-        return topic.version == version
-
-
-class StandaloneTopicRegistry(TopicRegistry):
-    """Serves a node without peers, whose cached topics nobody else changes."""
-
-    async def _is_current(self, topic: Topic) -> bool:
-        return True

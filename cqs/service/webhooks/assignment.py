@@ -20,14 +20,15 @@ from cqs.util.loops import Loop
 CHECK_S = 1.0
 
 
-def build_loop(context: SenderContext, assignment: Assignment) -> Loop:
-    """Returns a loop that keeps a sender running for each queue that is this node's."""
+def build_loop(context: SenderContext, assignment: Assignment | None) -> Loop:
+    """Returns a loop that keeps a sender running for each queue that is this node's. Without an assignment, all are."""
     engine = context.engine
     senders: dict[int, Sender] = {}
     tasks: set[asyncio.Task[None]] = set()
 
     async def step() -> None:
-        own = await assignment.choose(engine.registry.of_account(WEBHOOK_ACCOUNT))
+        queues = engine.registry.of_account(WEBHOOK_ACCOUNT)
+        own = await assignment.choose(queues) if assignment else {queue.uid: queue for queue in queues}
         for uid in senders.keys() - own.keys():
             senders.pop(uid).stop()
         for uid, queue in own.items():
@@ -79,10 +80,3 @@ class Assignment:
             for node in nodes
             if node.is_open and not node.is_draining
         }
-
-
-class StandaloneAssignment(Assignment):
-    """Gives a node without peers all webhooks."""
-
-    async def choose(self, queues: list[Queue]) -> dict[int, Queue]:
-        return {queue.uid: queue for queue in queues}

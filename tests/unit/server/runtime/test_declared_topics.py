@@ -13,7 +13,7 @@ from cqs.model import limits
 from cqs.model.identity import Caller
 from cqs.server.runtime import declared_queues, declared_topics
 from cqs.service.topics import subscriptions
-from cqs.service.topics.registry import TopicRegistry
+from cqs.service.topics.registry import TopicRegistry, VersionCheck
 from tests.support.engine import ACCOUNT, make_bench
 from tests.unit.server.runtime.declared_topics import TOPIC, declare
 
@@ -86,7 +86,7 @@ async def test_nodes_that_start_together_make_each_subscription_once(engine, mon
     monkeypatch.setattr(engine.store, "replace_topic", write_late)
     nodes = [replace(engine) for _ in range(4)]
     for node in nodes:
-        object.__setattr__(node, "topics", TopicRegistry(engine.store, engine.rng))
+        object.__setattr__(node, "topics", TopicRegistry(engine.store, engine.rng, VersionCheck(engine.store)))
 
     await asyncio.gather(*(declare(node, FULL) for node in nodes))
 
