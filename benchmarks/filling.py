@@ -85,7 +85,7 @@ async def _load(engine: Engine, queue: Queue, count: int) -> None:
     ]
     await engine.coherence.idle.activate(queue)
     await engine.store.append(queue, messages)
-    entries = engine.coherence.entries.build_new(queue, messages)
+    entries = engine.coherence.write_path.updates.build_entries(queue, messages)
     while True:
         try:
             await engine.cache.put(shard_of(queue), entries)

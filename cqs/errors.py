@@ -100,6 +100,10 @@ class CacheUnavailable(CqsError):
     """Raised when the cache did not answer, or not validly. The call may or may not have had an effect."""
 
 
+class CacheNotAsked(CacheUnavailable):
+    """Raised when this node may not use its cache for a call. The metrics count no failure of the cache."""
+
+
 class StoreUnavailable(CqsError):
     """Raised when the store refused or can't be reached; nothing was written."""
 

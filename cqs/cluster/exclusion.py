@@ -24,7 +24,7 @@ may start later, and nothing in the store can refuse it without also refusing th
 from collections.abc import Awaitable, Callable, Iterable
 
 from cqs.cache.interface import QueueCache
-from cqs.errors import CacheUnavailable
+from cqs.errors import CacheNotAsked
 from cqs.model.features import BASELINE, explain_outdated
 from cqs.store.coordination import Node
 from cqs.telemetry.metrics.timed import wrapped
@@ -112,7 +112,7 @@ def fence_private(cache: QueueCache, exclusion: Exclusion) -> QueueCache:
     def fence(name: str, call: Callable[..., Awaitable[object]]) -> Callable[..., Awaitable[object]]:
         async def fenced(*args: object, **named: object) -> object:
             if refusal := exclusion.refusal:
-                raise CacheUnavailable(refusal)
+                raise CacheNotAsked(refusal)
             return await call(*args, **named)
 
         return call if name == "drop" else fenced

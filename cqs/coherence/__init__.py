@@ -4,7 +4,7 @@ A folder imports only those that stand above it here, which a contract in pyproj
 
     registry, shared, entries   the queues in memory; what all mechanisms work with; the cache's record of a message
     sealing, sequence_order     encrypt messages for the store and Redis; sort a FIFO shard's stored messages
-    queues/                     changes of queues on other nodes; which queues may hold messages; waiting receives
+    queues/                     finds queues, and follows their changes; which may hold messages; waiting receives
     evidence/                   what the journal is told beyond events: intents, missing messages, faults
     state/                      what a node knows of each shard's cache: window, epoch, dirty messages, idleness
     retention/                  removes messages for their age, and sets damaged ones aside
@@ -18,5 +18,6 @@ A folder imports only those that stand above it here, which a contract in pyproj
 Before a cluster's store stands the scheduler (`cqs.store.cassandra.driver.scheduler`). It lets the calls
 of consumers pass those of senders, and both pass the loops here, so no mechanism limits its own requests in flight.
 
-Each mechanism is a class that owns its state and belongs to one event loop.
+Each mechanism is a class that owns its state and belongs to one event loop. One server is the plain case. A cluster
+adds subclasses (the files `cluster_…`), and mechanisms that are None on one server, such as the dirty marks.
 """

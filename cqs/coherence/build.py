@@ -3,7 +3,8 @@ depends only on those built before it, apart from a few callbacks."""
 
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import MISSING, fields, replace
+from typing import cast
 
 from cqs.coherence.datacenters.cross_dc import CrossDatacenter
 from cqs.coherence.entries import Entries
@@ -16,7 +17,9 @@ from cqs.coherence.loading.deadlines import Deadlines
 from cqs.coherence.loading.fill import Filler
 from cqs.coherence.loading.loader import Loader
 from cqs.coherence.loading.top_up import TopUps
+from cqs.coherence.paths.abandoned_moves import AbandonedMoves
 from cqs.coherence.paths.archive import Archive
+from cqs.coherence.paths.cluster_write_path import ClusterWritePath
 from cqs.coherence.paths.dead_letters import DeadLetters
 from cqs.coherence.paths.fifo_path import FifoPath
 from cqs.coherence.paths.lease_path import LeasePath
@@ -26,10 +29,12 @@ from cqs.coherence.paths.read_ahead import ReadAhead
 from cqs.coherence.paths.read_path import ReadPath
 from cqs.coherence.paths.shard_router import ShardRouter
 from cqs.coherence.paths.shared_limits import SharedLimits
-from cqs.coherence.paths.transfer import StandaloneTransfer, Transfer
-from cqs.coherence.paths.write_path import StandaloneWritePath, WritePath
-from cqs.coherence.queues.activity import Activity, StandaloneActivity
-from cqs.coherence.queues.registry_sync import RegistrySync, StandaloneRegistrySync
+from cqs.coherence.paths.transfer import Transfer
+from cqs.coherence.paths.write_path import WritePath
+from cqs.coherence.queues.activity import Activity
+from cqs.coherence.queues.cluster_activity import ClusterActivity
+from cqs.coherence.queues.cluster_registry import ClusterRegistrySync
+from cqs.coherence.queues.registry_sync import RegistrySync
 from cqs.coherence.recovery.fallback import Fallback
 from cqs.coherence.recovery.handoff import Handoff
 from cqs.coherence.recovery.late_receives import LateReceives
@@ -47,10 +52,10 @@ from cqs.coherence.retention.expiry import Expiry
 from cqs.coherence.retries.cluster import ClusterRetries
 from cqs.coherence.retries.interface import Retries
 from cqs.coherence.retries.local import LocalRetries
-from cqs.coherence.retries.originals import Originals, StandaloneOriginals
+from cqs.coherence.retries.originals import Originals
 from cqs.coherence.retries.replaced_copies import ReplacedCopies
-from cqs.coherence.shared import Shared
-from cqs.coherence.state.dirty_marks import DirtyMarks, StandaloneMarks
+from cqs.coherence.shared import Mechanism, Shared
+from cqs.coherence.state.dirty_marks import DirtyMarks
 from cqs.coherence.state.dirty_set import DirtySet
 from cqs.coherence.state.epochs import Epochs
 from cqs.coherence.state.fallback_leases import FallbackLeases
@@ -95,6 +100,9 @@ class Coherence:
     # What the journal is told.
     faults: FaultRecorder
     intents: Intents
+    # What only a cluster's node has.
+    peers: ClusterRegistrySync | None
+    abandoned_moves: AbandonedMoves | None
 
     def __init__(
         self,
@@ -109,225 +117,89 @@ class Coherence:
         is_retry_dedup_on: bool,
         window_size: int,
     ) -> None:
+        self.shared, build = shared, self._build
         clock, store, cluster = shared.clock, shared.store, shared.cluster
-        self._cluster, is_standalone = cluster, cluster.is_standalone
-        activity = self.activity = (StandaloneActivity if is_standalone else Activity)(shared)
-        faults = self.faults = FaultRecorder(shared, activity=activity)
+        is_cluster = not cluster.is_standalone
+        self.activity = (ClusterActivity if is_cluster else Activity)(shared)
+        self.faults = build(FaultRecorder)
         settler = None
         if intent_log is not None:
             settler = Settler(log=intent_log, clock=clock, store=store, scans=shared.scans, is_local=is_local)
-        intents = self.intents = Intents(shared, log=intent_log, settler=settler)
-        missing = MissingMessages(shared, log=intent_log)
-        build_sync = StandaloneRegistrySync if is_standalone else RegistrySync
-        registry_sync = self.registry_sync = build_sync(
+        self.intents = Intents(shared, log=intent_log, settler=settler)
+        self.missing = MissingMessages(shared, log=intent_log)
+        self.registry_sync = (ClusterRegistrySync if is_cluster else RegistrySync)(
             shared, on_queue_gone=on_queue_gone, on_dropped=lambda shard: self.idle.forget(shard)
         )
-        entries = self.entries = Entries(shared)
-        windows = self.windows = Windows(shared, size=window_size)
-        epochs = self.epochs = Epochs(shared, entries=entries, windows=windows, faults=faults)
-        dirty = self.dirty = DirtySet()
-        leases = self.fallback_leases = FallbackLeases(shared, entries=entries, epochs=epochs)
-        marks = self.marks = (StandaloneMarks if is_standalone else DirtyMarks)(
-            shared, dirty=dirty, fallback_leases=leases
-        )
-        idle = self.idle = IdleQueues(shared, activity=activity, epochs=epochs, dirty=dirty)
-        guard = self.clock_guard = ClockGuard(
-            clock=clock, store=store, second=None if cluster.election is None else SystemClock()
-        )
-        guard.on_step = faults.note_clock_step
-        expiry = self.expiry = Expiry(
-            shared,
-            intents=intents,
-            missing=missing,
-            marks=marks,
-            registry_sync=registry_sync,
-            entries=entries,
-            guard=guard,
+        self.peers = self.registry_sync if isinstance(self.registry_sync, ClusterRegistrySync) else None
+        self.entries = Entries(shared)
+        self.windows = Windows(shared, size=window_size)
+        self.epochs = build(Epochs)
+        self.dirty = DirtySet()
+        self.fallback_leases = leases = build(FallbackLeases)
+        self.marks = build(DirtyMarks) if is_cluster else None
+        self.idle = build(IdleQueues)
+        self.clock_guard = ClockGuard(clock=clock, store=store, second=SystemClock() if cluster.election else None)
+        self.clock_guard.on_step = self.faults.note_clock_step
+        self.expiry = build(
+            Expiry,
+            guard=self.clock_guard,
             is_tag_on=not is_strict,
             move=lambda queue, target, reasons: self.dead_letters.move_stored(queue, target, reasons),
             # In a cluster, the mark has the sweep's next pass look at the shard.
-            reload=(lambda queue: self.filler.reload(queue)) if is_standalone else activity.mark,
+            reload=self.activity.mark if is_cluster else lambda queue: self.filler.reload(queue),
         )
-        self.damaged = DamagedMessages(shared, expiry=expiry, idle=idle)
+        self.damaged = build(DamagedMessages)
 
-        loader = Loader(shared, activity=activity, expiry=expiry, windows=windows, faults=faults)
-        top_ups = self.top_ups = TopUps(shared, expiry=expiry, windows=windows, loader=loader)
-        filler = self.filler = Filler(
-            shared,
-            activity=activity,
-            registry_sync=registry_sync,
-            epochs=epochs,
-            windows=windows,
-            loader=loader,
-            top_ups=top_ups,
-            idle=idle,
-            faults=faults,
-        )
-        deadlines = self.deadlines = Deadlines(shared, guard=guard, idle=idle, filler=filler, fallback_leases=leases)
-        cross_dc = self.cross_dc = CrossDatacenter(
-            shared, entries=entries, epochs=epochs, windows=windows, filler=filler
-        )
-        updates = self.updates = CacheUpdates(
-            shared, epochs=epochs, marks=marks, filler=filler, fallback_leases=leases, idle=idle, missing=missing
-        )
-        retries = Retries(shared)
+        self.loader = build(Loader)
+        self.top_ups = build(TopUps)
+        self.filler = build(Filler)
+        self.deadlines = build(Deadlines, guard=self.clock_guard)
+        self.cross_dc = build(CrossDatacenter)
+        self.updates = build(CacheUpdates)
+        self.retries = Retries(shared)
         self.replaced_copies: ReplacedCopies | None = None
-        if is_retry_dedup_on and not is_standalone:
-            retries = ClusterRetries(shared, intents=intents, registry_sync=registry_sync, updates=updates)
-            self.replaced_copies = ReplacedCopies(shared, retries=retries)
+        if is_retry_dedup_on and is_cluster:
+            self.retries = build(ClusterRetries)
+            self.replaced_copies = build(ReplacedCopies)
         elif is_retry_dedup_on and store.recent_sends:
-            retries = LocalRetries(shared, recent=store.recent_sends)
-        self.retries = retries
-        releases = Releases(shared, fallback_leases=leases)
-
-        pages = Pages(shared, leases=leases)
-        fallback = self.fallback = Fallback(
-            shared, epochs=epochs, marks=marks, leases=leases, pages=pages, faults=faults, is_hint_on=not is_strict
-        )
-        repair = self.repair = Repair(
-            shared,
-            entries=entries,
-            filler=filler,
-            missing=missing,
-            epochs=epochs,
-            windows=windows,
-            dirty=dirty,
-            marks=marks,
-            leases=leases,
-        )
-        self.handoff = Handoff(shared, dirty=dirty, marks=marks, filler=filler, repair=repair)
-        self.sweep = Sweep(
-            shared, activity=activity, entries=entries, dirty=dirty, expiry=expiry, filler=filler, repair=repair
-        )
-        build_originals = StandaloneOriginals if is_standalone else Originals
+            self.retries = LocalRetries(shared, recent=store.recent_sends)
         # A message that is stored again must keep its bytes, encrypted or not.
-        originals = build_originals(
-            replace(shared, store=raw_store),
-            activity=activity,
-            registry_sync=registry_sync,
-            entries=entries,
-            epochs=epochs,
-            marks=marks,
-            updates=updates,
-        )
-        lost, late = LostLeases(shared, filler=filler, releases=releases), LateReceives(shared, releases=releases)
-        suspect = self.suspect = SuspectCache(
-            shared,
-            registry_sync=registry_sync,
-            marks=marks,
-            fallback_leases=leases,
-            updates=updates,
-            releases=releases,
-            lost_leases=lost,
-        )
-        uncached = WithoutCache(
-            shared,
-            registry_sync=registry_sync,
-            marks=marks,
-            filler=filler,
-            fallback=fallback,
-            searches=Searches(shared, activity=activity, filler=filler, pages=pages, fallback=fallback),
-            shares=RateShares(shared),
-            retries=retries,
-        )
+        self.originals = build(Originals, shared=replace(shared, store=raw_store)) if is_cluster else None
+        self.releases = build(Releases)
 
-        self.router = ShardRouter(shared, registry_sync=registry_sync, dirty=dirty, marks=marks, idle=idle)
-        self.write_path = (StandaloneWritePath if is_standalone else WritePath)(
-            shared,
-            intents=intents,
-            activity=activity,
-            registry_sync=registry_sync,
-            entries=entries,
-            epochs=epochs,
-            dirty=dirty,
-            marks=marks,
-            idle=idle,
-            updates=updates,
-            retries=retries,
+        self.pages = build(Pages, leases=leases)
+        self.fallback = build(Fallback, leases=leases, is_hint_on=not is_strict)
+        self.repair = build(Repair, leases=leases)
+        self.handoff = build(Handoff)
+        self.sweep = build(Sweep)
+        self.lost_leases = build(LostLeases)
+        self.suspect = build(SuspectCache)
+        self.without_cache = build(WithoutCache, searches=build(Searches), shares=build(RateShares))
+
+        self.router = build(ShardRouter)
+        self.write_path = build(ClusterWritePath if is_cluster else WritePath)
+        self.fifo_path = build(FifoPath)
+        self.lease_path = build(LeasePath)
+        self.read_path = build(
+            ReadPath, limits=build(SharedLimits), late=build(LateReceives), read_ahead=build(ReadAhead)
         )
-        self.fifo_path = FifoPath(
-            shared,
-            entries=entries,
-            epochs=epochs,
-            dirty=dirty,
-            marks=marks,
-            idle=idle,
-            cross_dc=cross_dc,
-            write_path=self.write_path,
-            originals=originals,
-        )
-        self.lease_path = LeasePath(
-            shared,
-            registry_sync=registry_sync,
-            epochs=epochs,
-            marks=marks,
-            fallback=fallback,
-            fallback_leases=leases,
-            deadlines=deadlines,
-            updates=updates,
-            faults=faults,
-            intents=intents,
-        )
-        self.read_path = ReadPath(
-            shared,
-            marks=marks,
-            filler=filler,
-            idle=idle,
-            deadlines=deadlines,
-            expiry=expiry,
-            top_ups=top_ups,
-            updates=updates,
-            retries=retries,
-            releases=releases,
-            lost_leases=lost,
-            suspect=suspect,
-            without_cache=uncached,
-            limits=SharedLimits(shared, filler=filler, idle=idle, releases=releases),
-            late=late,
-            read_ahead=ReadAhead(shared, epochs=epochs, retries=retries),
-            faults=faults,
-        )
-        self.pop_path = PopPath(
-            shared, intents=intents, read_path=self.read_path, suspect=suspect, releases=releases, updates=updates
-        )
-        self.pools = Pools(
-            shared,
-            filler=filler,
-            fallback=fallback,
-            fallback_leases=leases,
-            write_path=self.write_path,
-            retries=retries,
-            originals=originals,
-            idle=idle,
-        )
-        self.transfer = (StandaloneTransfer if is_standalone else Transfer)(
-            shared,
-            intents=intents,
-            missing=missing,
-            activity=activity,
-            registry_sync=registry_sync,
-            entries=entries,
-            epochs=epochs,
-            filler=filler,
-            updates=updates,
-            idle=idle,
-            read_pool_sequence=read_pool_sequence,
-        )
-        self.archive = Archive(
-            shared,
-            entries=entries,
-            registry_sync=registry_sync,
-            transfer=self.transfer,
-            updates=updates,
-            write_path=self.write_path,
-        )
-        self.dead_letters = DeadLetters(shared, entries=entries, expiry=expiry, transfer=self.transfer, retries=retries)
+        self.pop_path = build(PopPath)
+        self.pools = build(Pools)
+        self.transfer = build(Transfer, read_pool_sequence=read_pool_sequence)
+        self.abandoned_moves = build(AbandonedMoves) if is_cluster else None
+        self.archive = build(Archive)
+        self.dead_letters = build(DeadLetters)
+
+    def _build[M: Mechanism](self, kind: Callable[..., M], **given: object) -> M:
+        """Builds a mechanism. Each field that is not `given` and has no default gets the attribute of its name."""
+        needed = [one.name for one in fields(cast(type[M], kind)) if one.default is one.default_factory is MISSING]
+        return kind(**{name: getattr(self, name) for name in needed if name not in given}, **given)
 
     def build_loops(self) -> list[Loop]:
         """Returns the background work that every engine runs."""
         parts = self.activity, self.repair, self.expiry, self.damaged
         loops = [*(part.build_loop() for part in parts), self.repair.build_lease_loop()]
-        if self._cluster.is_standalone:
+        if not self.marks:
             return [*loops, self.idle.build_loop(), self.deadlines.build_loop()]
         searches = [self.replaced_copies.build_loop()] if self.replaced_copies else []
         return [self.marks.build_loop(), *loops, *self.sweep.build_loops(), *searches]
@@ -336,7 +208,7 @@ class Coherence:
         """Fills the cache of a node without peers, and corrects its deadlines. Raises StoreUnavailable,
         OutcomeUnknown."""
         await self.clock_guard.start()
-        is_waiting = self._cluster.election is None
+        is_waiting = self.shared.cluster.election is None
         await self.filler.refill_all(is_waiting=is_waiting, last_run_ms=self.clock_guard.last_run_ms)
         with suppress(StoreUnavailable, OutcomeUnknown):  # A full disk keeps no server from starting.
             await self.deadlines.check()
@@ -346,8 +218,9 @@ class Coherence:
         self.sweep.unseen = queues
 
     def record_heartbeat(self, began_s: float) -> None:
-        self.marks.heartbeat_s = began_s
-        self.registry_sync.record_heartbeat(began_s)
+        if self.marks and self.peers:
+            self.marks.heartbeat_s = began_s
+            self.peers.record_heartbeat(began_s)
 
     async def send_handoffs(self) -> None:
         """Asks other nodes for the repairs that this one can't make. Like the next three, it raises StoreUnavailable,
@@ -361,12 +234,13 @@ class Coherence:
 
     async def update_marks(self) -> None:
         """Brings this node's dirty marks up to date, and cleans up after dead nodes."""
-        await self.marks.step()
+        if self.marks:
+            await self.marks.step()
 
     async def stop(self) -> None:
         """Repairs what the caches did not confirm, as far as they respond, and removes the marks that it can. A
         standalone node need not, since its start refills the cache."""
-        if not self._cluster.is_standalone:
+        if self.marks:
             await self.repair.step()
             await self.marks.remove_unneeded(is_stopping=True)
 
@@ -376,10 +250,10 @@ class Coherence:
 
     def is_outdated(self, shard: Shard) -> bool:
         """Returns whether the shard's cache is known to have missed a change by any node."""
-        return shard in self.dirty or shard in self.marks
+        return shard in self.dirty or shard in (self.marks or ())
 
     def count_dirty(self) -> int:
         return len(self.dirty)
 
     def count_marked(self) -> int:
-        return self.marks.count_shards()
+        return self.marks.count_shards() if self.marks else 0

@@ -16,7 +16,6 @@ from collections.abc import AsyncIterator, Sequence
 from msgspec.structs import replace
 
 from cqs.cache.interface import Entry, Received, State
-from cqs.cache.sends import SentEntry
 from cqs.coherence.shared import Mechanism
 from cqs.model.message import Message, is_backing_off
 from cqs.model.queue import Queue
@@ -27,24 +26,14 @@ class Entries(Mechanism):
     """Builds the cache's entries for new or stored messages. It goes by a queue's newest settings, which may have
     changed while a message was being stored."""
 
-    def build_new(self, queue: Queue, messages: Sequence[Message], *, is_send: bool = False) -> list[Entry]:
-        """Builds the entries of messages that were stored a moment ago and have not been received yet. With `is_send`,
-        their put records their invocations (`cqs.cache.sends`)."""
+    def delay(self, queue: Queue, entry: Entry, message: Message) -> None:
+        """Gives the entry of a message that has not been received yet its delay or its back-off, if it has one."""
         is_fifo = queue.settings.is_fifo
         newest = self.registry.get_newest(queue) if is_fifo else queue
-        entries: list[Entry] = []
-        for one in messages:
-            entry = (SentEntry if is_send else Entry)(
-                address=one.address, sent_ms=one.sent_ms, group=one.group, sequence=one.sequence, message=one
-            )
-            if type(entry) is SentEntry:
-                entry.invocation = one.invocation
-            if is_fifo and one.visible_ms and is_backing_off(one.sent_ms, one.visible_ms):
-                _back_off(entry, one.visible_ms, self.clock.now_ms())
-            elif (is_fifo or one.visible_ms) and (until_ms := _delayed_until_ms(newest, one.sent_ms, one.visible_ms)):
-                entry.state, entry.visible_ms = State.DELAYED, until_ms
-            entries.append(entry)
-        return entries
+        if is_fifo and message.visible_ms and is_backing_off(message.sent_ms, message.visible_ms):
+            _back_off(entry, message.visible_ms, self.clock.now_ms())
+        elif until_ms := _delayed_until_ms(newest, message.sent_ms, message.visible_ms):
+            entry.state, entry.visible_ms = State.DELAYED, until_ms
 
     async def load(self, queue: Queue, addresses: Sequence[int]) -> list[Entry]:
         """Reads the entries of those messages that the store has, with their leases and without contents. Raises

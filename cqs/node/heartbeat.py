@@ -152,11 +152,12 @@ async def _apply_announcements(engine: Engine) -> None:
     at the next heartbeat."""
     announcements, coherence = engine.cluster.announcements, engine.coherence
     began_s, began_ms = engine.clock.monotonic_s(), engine.clock.now_ms()
+    assert coherence.peers, "only a cluster's node has heartbeats"
     await announcements.receive()
     if announcements.has_missed:
-        await coherence.registry_sync.reload()
+        await coherence.peers.reload()
         await move_tasks.load_all(engine)
-    await coherence.registry_sync.apply(announcements.inbox, began_s)
+    await coherence.peers.apply(announcements.inbox, began_s)
     await move_tasks.apply(engine, announcements.inbox)
     await coherence.apply_announcements(announcements.inbox, began_ms)
     announcements.clear_inbox()

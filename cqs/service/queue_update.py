@@ -49,7 +49,7 @@ async def edit(engine: Engine, queue: Queue, change: Callable[[Queue], Queue]) -
     `change` returns its argument, nothing is written. Raises what `change` raises; QueueDoesNotExist if the queue is
     gone or another one has its name; StoreUnavailable, OutcomeUnknown."""
     engine.cluster.membership.check()
-    current = engine.registry.get(queue.key)
+    current, peers = engine.registry.get(queue.key), engine.coherence.peers
     for _ in range(RACES_MAX):
         if current is None or current.uid != queue.uid:
             await engine.coherence.registry_sync.forget(queue)
@@ -59,10 +59,9 @@ async def edit(engine: Engine, queue: Queue, change: Callable[[Queue], Queue]) -
             return current
         saved = msgspec.structs.replace(changed, version=current.version + 1)
         await layout_update.prepare(engine, current, saved)
-        if is_purge := saved.generation != current.generation:
-            await engine.coherence.registry_sync.announce_retiring(current)
-        else:
-            await engine.coherence.registry_sync.announce_changing(current)
+        is_purge = saved.generation != current.generation
+        if peers:
+            await (peers.announce_retiring if is_purge else peers.announce_changing)(current)
         if await _write(engine, current, saved, partial(_save, engine, saved), is_destructive=is_purge):
             engine.registry.put(saved)
             if is_purge:
@@ -71,13 +70,14 @@ async def edit(engine: Engine, queue: Queue, change: Callable[[Queue], Queue]) -
                 await engine.coherence.registry_sync.drop_cached(msgspec.structs.replace(current, layout=saved.layout))
             if saved.readable_count > current.readable_count:  # Receives must register on the new shards.
                 engine.waiters.wake_all(saved.uid)
-            await engine.coherence.registry_sync.announce_changed(saved)
+            if peers:
+                await peers.announce_changed(saved)
             await pool_update.apply(engine, current, saved)
             if is_flow_new := (current.paused_until_ms, current.flow) != (saved.paused_until_ms, saved.flow):
                 engine.waiters.wake_all(saved.uid)
             is_encryption_new = current.settings.asks_for_encryption != saved.settings.asks_for_encryption
-            if is_flow_new or is_encryption_new or current.is_single_delivery != saved.is_single_delivery:
-                await engine.coherence.registry_sync.wait_until_synced()
+            if peers and (is_flow_new or is_encryption_new or current.is_single_delivery != saved.is_single_delivery):
+                await peers.wait_until_synced()
             return saved
         current = await engine.store.find(queue.key)
     raise ServiceUnavailable
@@ -147,7 +147,8 @@ async def drop(engine: Engine, queue: Queue) -> bool:
     a deleted queue left in the registry would accept messages that are gone after the next start. Raises
     StoreUnavailable, OutcomeUnknown."""
     newest = engine.registry.get_newest(queue)
-    await engine.coherence.registry_sync.announce_retiring(newest, is_deletion=True)
+    if peers := engine.coherence.peers:
+        await peers.announce_retiring(newest, is_deletion=True)
     return await _write(engine, newest, None, partial(_drop, engine, queue), is_destructive=True)
 
 
@@ -210,5 +211,6 @@ async def _read_back(engine: Engine, queue: Queue) -> Queue | None:
     try:
         return await engine.store.find(queue.key)
     except StoreUnavailable as error:
-        await engine.coherence.registry_sync.announce_in_doubt(queue)
+        if peers := engine.coherence.peers:
+            await peers.announce_in_doubt(queue)
         raise OutcomeUnknown(f"Whether {queue.name} was changed is not known: {error}") from error

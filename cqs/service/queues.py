@@ -24,7 +24,7 @@ concurrent ones may do either, as on SQS. Deduplication is recorded under the st
 deduplication ids.
 
 In a cluster, a purge waits until no node acknowledges sends to the old generation
-(`cqs.coherence.queues.registry_sync`). A deletion mostly leaves that wait to whoever uses the name again, so that
+(`cqs.coherence.queues.cluster_registry`). A deletion mostly leaves that wait to whoever uses the name again, so that
 tearing down many queues is quick:
 
     node A                  store                       node C                      node B
@@ -40,7 +40,7 @@ from base64 import urlsafe_b64decode, urlsafe_b64encode
 
 import msgspec
 
-from cqs.coherence.queues.registry_sync import SYNC_MS
+from cqs.coherence.queues.cluster_registry import SYNC_MS
 from cqs.errors import (
     CqsError,
     InvalidParameterValue,
@@ -89,12 +89,14 @@ async def create(
     await _check_wait(engine, key)
     engine.cluster.membership.check()
     queue = await queue_update.derive(engine, None, _new_queue(engine, key, region, settings, tags))
-    dropped_ms = await engine.coherence.registry_sync.retire_deleted(queue)
+    peers = engine.coherence.peers
+    dropped_ms = await peers.retire_deleted(queue) if peers else 0
     created = await _create_ready(engine, queue)
-    with after_a_write(f"{key.name} was created, but other nodes may not know of it yet."):
-        await engine.coherence.registry_sync.retire_deleted(created, dropped_ms)
-    if created.archive_key and await engine.coherence.registry_sync.has_peers():
-        await engine.coherence.registry_sync.wait_until_synced()  # Or another node could still delete the archive.
+    if peers:
+        with after_a_write(f"{key.name} was created, but other nodes may not know of it yet."):
+            await peers.retire_deleted(created, dropped_ms)
+        if created.archive_key and await peers.has_peers():
+            await peers.wait_until_synced()  # Or another node could still delete the archive.
     log_unused_tags(engine, created, tags)
     return created if created.uid == queue.uid else await _adopt(engine, created, changes)
 
@@ -156,11 +158,11 @@ async def delete(engine: Engine, queue: Queue) -> None:
         gone = engine.registry.get_newest(queue)
         engine.wakeups.end(shard_of(gone), queue.uid)
         await engine.coherence.registry_sync.forget(gone)
-        if was_there:
-            await engine.coherence.registry_sync.announce_gone(queue)
+        if was_there and (peers := engine.coherence.peers):
+            await peers.announce_gone(queue)
             with after_a_write(f"{queue.name} was deleted, but other nodes may not know of it yet."):
-                if await _must_deletion_wait(engine, queue):
-                    await engine.coherence.registry_sync.retire_earlier(queue, is_gone=True)
+                if await peers.has_peers() and await _must_deletion_wait(engine, queue):
+                    await peers.retire_earlier(queue, is_gone=True)
         engine.listener.queue_deleted(queue)
     if not was_there:
         raise QueueDoesNotExist
@@ -184,8 +186,9 @@ async def purge(engine: Engine, queue: Queue) -> None:
         after = await edit(engine, before, change)
         await engine.coherence.registry_sync.drop_cached(msgspec.structs.replace(before, layout=after.layout))
         engine.waiters.wake_all(after.uid)
-        with after_a_write(f"{queue.name} was purged, but other nodes may not know of it yet."):
-            await engine.coherence.registry_sync.retire_earlier(after)
+        if peers := engine.coherence.peers:
+            with after_a_write(f"{queue.name} was purged, but other nodes may not know of it yet."):
+                await peers.retire_earlier(after)
         engine.listener.purged(after)
 
 
@@ -274,7 +277,8 @@ async def _create_ready(engine: Engine, queue: Queue) -> Queue:
     if created.uid != queue.uid:
         await engine.coherence.registry_sync.drop_cached(queue)
     engine.registry.put(created)
-    await engine.coherence.registry_sync.announce_changed(created)
+    if peers := engine.coherence.peers:
+        await peers.announce_changed(created)
     return created
 
 
@@ -282,8 +286,6 @@ async def _must_deletion_wait(engine: Engine, queue: Queue) -> bool:
     """Returns whether a later message may be meant to survive, although no create has waited. A send may create its
     queue; another data centre may lack the time of the deletion; and a topic keeps the copies for a queue that is
     gone."""
-    if not await engine.coherence.registry_sync.has_peers():
-        return False
     if engine.tuning.is_auto_create_on or queue.account == KEPT_ACCOUNT or engine.cluster.homes is not None:
         return True
     try:

@@ -17,7 +17,7 @@ from benchmarks.counts.nodes import serving, write_queues
 from cqs.cache.redis.server import RedisServer
 from cqs.cache.redis.subscriber import Subscriber
 from cqs.cluster import membership
-from cqs.coherence.queues import registry_sync
+from cqs.coherence.queues import cluster_registry
 from cqs.coherence.state import dirty_marks
 from cqs.node import heartbeat
 from cqs.server import main as server
@@ -94,7 +94,7 @@ async def test_a_message_of_a_hot_queue_and_a_heartbeat_cost_no_more_in_a_larger
     monkeypatch.setattr(Subscriber, "_check", do_nothing)
     # The nodes beat one after another. On a busy machine, a round would outlast their leases.
     monkeypatch.setattr(membership, "NODE_TTL_MS", 1_000 * (LEASE_S + 1))
-    for module in (membership, registry_sync, dirty_marks):
+    for module in (membership, cluster_registry, dirty_marks):
         monkeypatch.setattr(module, "LEASE_S", LEASE_S)
 
     small, large = await measure(4, cassandra_ring), await measure(12, cassandra_ring)

@@ -96,7 +96,7 @@ EMPTIED = ("flush_cache", "kill_cache")
 HELD_UP = ("disturb_cache", "pause_node", "pause_cache")
 _MARKS = "coherence.state.dirty_marks."
 _LEASES = "coherence.paths.lease_path.LeasePath."
-_FALLBACK, _SYNC = "coherence.recovery.fallback.Fallback.", "coherence.queues.registry_sync.RegistrySync."
+_FALLBACK, _SYNC = "coherence.recovery.fallback.Fallback.", "coherence.queues.cluster_registry.ClusterRegistrySync."
 ROAMING_SENDERS = Plan(
     datacenters=2, nodes=1, queues=(FIFO,), faults=("move_traffic",) * 2, calls=(("claim",),), duration_s=30.0,
     gap_s=3.0, lengths_s=(1.0,), pause_s=0.3, skew_ms=800, lag_ms=(300, 500),

@@ -5,7 +5,7 @@ import random
 
 import pytest
 
-from cqs.coherence.queues.registry_sync import RegistrySync
+from cqs.coherence.queues.cluster_registry import ClusterRegistrySync
 from cqs.coherence.state.dirty_marks import DirtyMarks
 from cqs.errors import OutcomeUnknown
 from cqs.store.cassandra.driver.scheduler import Line, Scheduler
@@ -40,7 +40,7 @@ def cut_batches_by_the_clock(monkeypatch):
 
 def check_each_receive(monkeypatch):
     """While the marks are late, no read is shared: neither theirs, nor that of the queue."""
-    monkeypatch.setattr(RegistrySync, "read_current", RegistrySync._refresh)
+    monkeypatch.setattr(ClusterRegistrySync, "read_current", ClusterRegistrySync._refresh)
     monkeypatch.setattr(DirtyMarks, "is_outdated", lambda _: False)
 
 

@@ -133,7 +133,7 @@ class CrossDatacenter(Mechanism):
         if entries:
             try:
                 window = self.windows.choose_size(queue, bool(entries[0].group))
-                await self.cache.put(shard, entries, observed.epoch, window)
+                await self.metrics.cache.of("put").measure(self.cache.put(shard, entries, observed.epoch, window))
             except CacheUnavailable:
                 return
             self.waiters.wake(queue.uid, len(entries), queue.shard)

@@ -36,7 +36,7 @@ from cqs.cache.interface import (
     Ticket,
 )
 from cqs.cluster.homes import Homes
-from cqs.errors import CacheUnavailable, OutcomeUnknown, ServiceUnavailable, StoreUnavailable
+from cqs.errors import CacheNotAsked, CacheUnavailable, OutcomeUnknown, ServiceUnavailable, StoreUnavailable
 from cqs.model.pool import Pool
 from cqs.model.sharding.shard import Shard
 
@@ -163,7 +163,7 @@ class HomeCache:
         try:
             return await self._homes.is_here(shard)
         except (StoreUnavailable, OutcomeUnknown) as error:
-            raise CacheUnavailable(f"It is not known which data centre serves this queue: {error}") from error
+            raise CacheNotAsked(f"It is not known which data centre serves this queue: {error}") from error
 
     async def _may_be_filled(self, shard: Shard) -> bool:
         """Returns whether a node of this data centre may have filled the shard. Each node times a new home's grace from
@@ -175,14 +175,14 @@ class HomeCache:
         """Tells the home of a change that this cache did not get. Raises CacheUnavailable if that fails, or if a FIFO
         shard's home is this data centre."""
         if shard.is_fifo and self._homes.is_known_here(shard):
-            raise CacheUnavailable("It is not certain that this data centre still serves this queue. Try again.")
+            raise CacheNotAsked("It is not certain that this data centre still serves this queue. Try again.")
         await self._mark_dirty(shard)
 
     async def _mark_dirty(self, shard: Shard) -> None:
         try:
             await self._homes.mark(shard)
         except (StoreUnavailable, OutcomeUnknown) as error:
-            raise CacheUnavailable(
+            raise CacheNotAsked(
                 f"The data centre that serves this queue could not be told of the change: {error}"
             ) from error
 

@@ -40,7 +40,7 @@ class FaultRecorder(Mechanism):
 
     def __post_init__(self) -> None:
         super().__post_init__()
-        self._tell: Callable[[Sequence[Fault]], None] | None = None
+        self.tell: Callable[[Sequence[Fault]], None] | None = None
         self._node = ""
         self._pending: list[Fault] = []
         self._cached: TTLCache[Shard, bool] = TTLCache(_CACHED_MAX, CACHED_S, self.clock.monotonic_s)
@@ -49,7 +49,7 @@ class FaultRecorder(Mechanism):
 
     def attach(self, node: str, tell: Callable[[Sequence[Fault]], None]) -> None:
         """Begins to record, under this name of the node."""
-        self._node, self._tell = node, tell
+        self._node, self.tell = node, tell
         if self.cluster.homes is not None:
             self.cluster.homes.on_away = self._note_away
             self.cluster.homes.on_rival = self._note_rival
@@ -82,18 +82,18 @@ class FaultRecorder(Mechanism):
 
     def flush(self) -> None:
         """Hands the noted faults to the journal."""
-        if self._tell is not None and self._pending:
+        if self.tell is not None and self._pending:
             pending, self._pending = self._pending, []
-            self._tell(faults.merge_faults(pending))
+            self.tell(faults.merge_faults(pending))
 
     def note(self, kind: str, subject: str, from_ms: int, shard: Shard | None = None) -> None:
         """Notes a fault that has lasted until now."""
-        if self._tell is not None:
+        if self.tell is not None:
             self._pending.append(self._build(kind, subject, from_ms, shard))
 
     def note_restart(self, nonempty: Iterable[Queue], last_ms: int) -> None:
         """Notes that this standalone node has to fill these queues. `last_ms` is when the previous server last ran."""
-        if self._tell is None:
+        if self.tell is None:
             return
         self._restarted, now_ms = set(map(shard_of, nonempty)), self.clock.now_ms()
         if self._restarted:
@@ -102,19 +102,19 @@ class FaultRecorder(Mechanism):
 
     def note_clock_step(self, step_ms: int) -> None:
         """Notes that the clock has just been set; < 0 = back."""
-        if self._tell is not None:
+        if self.tell is not None:
             fault = self._build(faults.CLOCK_JUMP, self._node, self.clock.now_ms())
             self._pending.append(replace(fault, shards=None, until_ms=fault.until_ms + max(0, -step_ms)))
 
     def note_cached(self, shard: Shard) -> None:
         """Notes that the shard is ready in its cache, so that its absence would be a loss."""
-        if self._tell is not None:
+        if self.tell is not None:
             self._cached[shard] = True
             self._restarted.discard(shard)
 
     def note_taken(self, queue: Queue) -> None:
         """Notes that the queue's cache has given this node messages. That is news only if it was idle until lately."""
-        if self._tell is not None and not self.activity.was_active(queue):
+        if not self.activity.was_active(queue):
             self.note_cached(shard_of(queue))
 
     def has_seen(self, queue: Queue) -> bool:
@@ -124,7 +124,7 @@ class FaultRecorder(Mechanism):
     def note_uncached(self, queue: Queue, began_ms: int, sent_ms: int, is_lost: bool) -> None:
         """Notes that since `began_ms` messages have been read from the store for want of a cache, one of them sent at
         `sent_ms`. `is_lost` says that the shard is known to have been cached before."""
-        if self._tell is None or (shard := shard_of(queue)) in self._restarted:
+        if self.tell is None or (shard := shard_of(queue)) in self._restarted:
             return
         if cause := self._find_move(shard):
             self.note(*cause, began_ms, shard)

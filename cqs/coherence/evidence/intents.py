@@ -6,7 +6,7 @@ write's event.
     listener.deleted(…)
     intents.end(opened)
 
-Without a journal nothing is opened, and only `delete` does anything.
+Without a journal nothing is opened, and only `delete` and `fail_delete` do anything.
 """
 
 import asyncio
@@ -66,21 +66,26 @@ class Intents(Mechanism):
         self.log.begin(opened := [Intent(Write.MOVE, source, old, now_ms, target, new), copies])
         return opened
 
-    async def delete(self, write: Write, parts: Sequence[tuple[Queue, Sequence[int]]]) -> Sequence[Intent]:
-        """Deletes messages from the store in one call; several parts need a local store. If the outcome is unknown,
-        also because a stopping server cancelled the call, that is reported to the listener. Idempotent. Raises
-        StoreUnavailable, OutcomeUnknown. Returns the open intents, which the caller ends once it has reported the
-        event."""
-        opened, store = self.begin(write, parts), self.store
+    async def delete(self, write: Write, queue: Queue, addresses: Sequence[int]) -> Sequence[Intent]:
+        """Deletes messages from the store. Idempotent. Raises StoreUnavailable, OutcomeUnknown. Returns the open
+        intents, which the caller ends once it has reported the event."""
+        opened = self.begin(write, parts := [(queue, addresses)])
         try:
-            await (store.delete(*parts[0]) if len(parts) == 1 else store.delete_all(parts))
+            await self.metrics.store.of("delete").measure(self.store.delete(queue, addresses))
         except BaseException as error:
-            self.fail(opened, error)
-            if isinstance(error, OutcomeUnknown | asyncio.CancelledError):
-                for queue, addresses in parts:
-                    self.listener.doubtful(queue, addresses)
+            self.fail_delete(opened, parts, error)
             raise
         return opened
+
+    def fail_delete(
+        self, opened: Sequence[Intent], parts: Sequence[tuple[Queue, Sequence[int]]], error: BaseException
+    ) -> None:
+        """Does as `fail` for a delete. If its outcome is unknown, also because a stopping server cancelled the call,
+        that is reported to the listener."""
+        self.fail(opened, error)
+        if isinstance(error, OutcomeUnknown | asyncio.CancelledError):
+            for queue, addresses in parts:
+                self.listener.doubtful(queue, addresses)
 
     def changing_leases(self, queue: Queue, receipts: Sequence[Receipt]) -> AbstractContextManager[None]:
         """Surrounds changes of visibility and their events."""

@@ -3,16 +3,21 @@ recorded as dirty, and repaired later."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from time import perf_counter_ns
 
 from cqs.cache.interface import Entry, Received, Residency, State
+from cqs.cache.sends import SentEntry
+from cqs.coherence.entries import Entries
 from cqs.coherence.evidence.missing import MissingMessages
 from cqs.coherence.loading.fill import Filler
 from cqs.coherence.shared import Mechanism
-from cqs.coherence.state.dirty_marks import DirtyMarks
-from cqs.coherence.state.epochs import Epochs, ObservedEpoch
+from cqs.coherence.state.dirty_set import DirtySet
+from cqs.coherence.state.epochs import STALE_S, UNKNOWN, Epochs, ObservedEpoch
 from cqs.coherence.state.fallback_leases import FallbackLeases
 from cqs.coherence.state.idle import IdleQueues
+from cqs.coherence.state.windows import Windows
 from cqs.errors import CacheUnavailable, OutcomeUnknown, StoreUnavailable
+from cqs.model.message import Message
 from cqs.model.queue import Queue
 from cqs.model.sharding.shard import shard_of
 
@@ -21,33 +26,67 @@ from cqs.model.sharding.shard import shard_of
 class CacheUpdates(Mechanism):
     """Applies stored sends and deletes to the cache, and wakes the receives that wait for them."""
 
+    entries: Entries
     epochs: Epochs
-    marks: DirtyMarks
+    windows: Windows
+    dirty: DirtySet
     filler: Filler
     fallback_leases: FallbackLeases
     idle: IdleQueues
     missing: MissingMessages
 
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        self._puts, self._removes = self.metrics.cache.of("put"), self.metrics.cache.of("remove")
+
+    def build_entries(self, queue: Queue, messages: Sequence[Message], *, is_send: bool = False) -> list[Entry]:
+        """Builds the entries of messages that were stored a moment ago and have not been received yet. With `is_send`,
+        their put records their invocations (`cqs.cache.sends`)."""
+        entries, kind, is_fifo = [], SentEntry if is_send else Entry, queue.settings.is_fifo
+        for one in messages:
+            entry = kind(address=one.address, sent_ms=one.sent_ms, group=one.group, sequence=one.sequence, message=one)
+            if type(entry) is SentEntry:
+                entry.invocation = one.invocation
+            if is_fifo or one.visible_ms:
+                self.entries.delay(queue, entry, one)
+            entries.append(entry)
+        return entries
+
     async def put(
-        self, queue: Queue, entries: Sequence[Entry], epoch: ObservedEpoch, *, is_repeat: bool = False
+        self, queue: Queue, entries: Sequence[Entry], observed: ObservedEpoch, *, is_repeat: bool = False
     ) -> bool:
-        """Adds stored messages to their shard, or starts loading an absent shard. `epoch` identifies the cached shard
-        as it was before the store was written or read. Never raises. Returns False if the shard was not ready or did
-        not confirm, so another node may have purged or deleted the queue."""
+        """Adds stored messages to their shard, or starts loading an absent shard. `observed` is the shard's epoch from
+        before the store was written or read. `is_repeat` says that they have probably been put before. Never raises.
+        Returns False if the shard was not ready or did not confirm, so another node may have purged or deleted the
+        queue."""
         if not entries:
             return True
+        shard, residency = shard_of(queue), Residency.ABSENT
+        window = 0 if is_repeat else self.windows.size
+        if window and (queue.pool is not None or entries[0].group):
+            window = self.windows.choose_size(queue, bool(entries[0].group))
         try:
-            residency = await self.epochs.put_fenced(queue, entries, epoch, is_repeat)
+            if observed.epoch != UNKNOWN:
+                epoch = observed.epoch if self.clock.monotonic_s() - observed.at_s < STALE_S else UNKNOWN
+                started_ns = perf_counter_ns()
+                try:
+                    residency = await self.cache.put(shard, entries, epoch, window)
+                except Exception as error:
+                    self._puts.count_failure(error)
+                    raise
+                self._puts.duration.observe(perf_counter_ns() - started_ns)
+            if residency is Residency.ABSENT:
+                residency = await self.epochs.put_again(queue, entries, observed, window)
         except CacheUnavailable, StoreUnavailable, OutcomeUnknown:
-            self.idle.mark_written(shard_of(queue))
-            await self.marks.record_unconfirmed(shard_of(queue), [entry.address for entry in entries])
+            self.idle.mark_written(shard)
+            await self.dirty.record_unconfirmed(shard, [entry.address for entry in entries])
             return False
         finally:
             if queue.layout is not None:
                 self.waiters.ready_shards.add(queue)
             self.waiters.wake(queue.uid, len(entries), queue.shard)
         if residency is Residency.ABSENT:
-            self.idle.mark_written(shard_of(queue))
+            self.idle.mark_written(shard)
             self.filler.start(queue)
         return residency is Residency.READY
 
@@ -56,18 +95,22 @@ class CacheUpdates(Mechanism):
         or None if it did not confirm."""
         if not addresses:
             return 0
-        shard = shard_of(queue)
-        removed: int | None = None
+        shard, started_ns, removed = shard_of(queue), perf_counter_ns(), None
         try:
             removed = await self.cache.remove(shard, addresses)
-        except CacheUnavailable:
-            await self.marks.record_unconfirmed(shard, addresses, is_deleted=True)
+            self._removes.duration.observe(perf_counter_ns() - started_ns)
+        except Exception as error:
+            self._removes.count_failure(error)
+            if not isinstance(error, CacheUnavailable):
+                raise
+            await self.dirty.record_unconfirmed(shard, addresses, is_deleted=True)
         finally:
             if queue.flow is not None and queue.flow.concurrency:
                 self.wake_anywhere(queue, len(addresses))
             elif queue.settings.is_fifo or (queue.pool is not None and queue.pool.may_block):
                 self.waiters.wake(queue.uid, len(addresses), queue.shard)
-        self.fallback_leases.discard(shard, addresses)
+        if shard in self.fallback_leases.by_shard:
+            self.fallback_leases.discard(shard, addresses)
         return removed
 
     def wake_anywhere(self, queue: Queue, count: int) -> None:

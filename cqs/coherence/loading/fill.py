@@ -40,6 +40,7 @@ from cqs.coherence.evidence.fault_recorder import FaultRecorder
 from cqs.coherence.loading.loader import Load, Loader
 from cqs.coherence.loading.top_up import TopUps
 from cqs.coherence.queues.activity import Activity
+from cqs.coherence.queues.cluster_registry import ClusterRegistrySync
 from cqs.coherence.queues.registry_sync import RegistrySync
 from cqs.coherence.shared import LOAD_POLL_S, Mechanism
 from cqs.coherence.state.epochs import Epochs
@@ -65,6 +66,7 @@ class Filler(Mechanism):
 
     activity: Activity
     registry_sync: RegistrySync
+    peers: ClusterRegistrySync | None
     epochs: Epochs
     windows: Windows
     loader: Loader
@@ -167,7 +169,8 @@ class Filler(Mechanism):
         """Updates the shard's pool settings, and repeats a take that found them outdated. If they still are, the shard
         counts as being filled. Raises as `reconfigure`."""
         version = (await self.reconfigure(queue)).pool_version
-        taken = await self.cache.take(shard_of(queue), msgspec.structs.replace(request, pool_version=version))
+        request = msgspec.structs.replace(request, pool_version=version)
+        taken = await self.metrics.cache.of("take").measure(self.cache.take(shard_of(queue), request))
         return Taken(received=[], residency=Residency.INITIALIZING) if taken.is_outdated else taken
 
     async def create_empty(self, queue: Queue) -> None:
@@ -261,7 +264,7 @@ class Filler(Mechanism):
         purge or deletion drops the shard, and an earlier one is seen here. A provisional fill relies on the
         registry's lease instead, since this node drops the shard when it hears of either."""
         is_provisional = may_be_provisional and bool(self._find_provisional_start_ms(load.queue))
-        is_known = is_provisional and not self.registry_sync.may_be_retired(load.queue)
+        is_known = is_provisional and self.peers and not self.peers.may_be_retired(load.queue)
         if not (is_known or await self.registry_sync.is_current(load.queue)):
             await self.cache.drop(shard_of(load.queue))
             return

@@ -26,9 +26,11 @@ from cqs.coherence.paths.transfer import Report, Transfer
 from cqs.coherence.paths.write_path import WritePath
 from cqs.coherence.queues.registry_sync import RegistrySync
 from cqs.coherence.shared import Mechanism
+from cqs.coherence.state.dirty_marks import DirtyMarks
 from cqs.errors import CqsError, OutcomeUnknown, QueueDoesNotExist, ServiceUnavailable
 from cqs.model.message import Message
 from cqs.model.queue import Queue, QueueName
+from cqs.model.sharding.shard import shard_of
 from cqs.store.interface import Move, TargetGone
 from cqs.util.coalescer import SerialCoalescer
 from cqs.util.failures import Work
@@ -50,6 +52,7 @@ class Archive(Mechanism):
 
     entries: Entries
     registry_sync: RegistrySync
+    marks: DirtyMarks | None
     transfer: Transfer
     updates: CacheUpdates
     write_path: WritePath
@@ -97,8 +100,8 @@ class Archive(Mechanism):
         await self.background.wait_for(_WORK, "archive", move(), WAIT_S)
         if isinstance(outcome, CqsError):
             raise outcome
-        if await self.updates.remove(queue, list(outcome)) is None:
-            await self.write_path.announce_deletes(queue)
+        if await self.updates.remove(queue, list(outcome)) is None and self.marks:
+            await self.marks.publish_deletes(shard_of(queue))
         return outcome
 
     async def _move(self, queue: Queue, key: QueueName, addresses: Sequence[int]) -> set[int]:

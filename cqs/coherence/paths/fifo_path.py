@@ -17,7 +17,8 @@ import msgspec
 
 from cqs.coherence.datacenters.cross_dc import CrossDatacenter
 from cqs.coherence.entries import Entries
-from cqs.coherence.paths.write_path import STORED, WritePath
+from cqs.coherence.paths.cluster_write_path import STORED
+from cqs.coherence.paths.write_path import WritePath
 from cqs.coherence.retries.originals import Originals
 from cqs.coherence.shared import Mechanism
 from cqs.coherence.state.dirty_marks import DirtyMarks
@@ -46,11 +47,11 @@ class FifoPath(Mechanism):
     entries: Entries
     epochs: Epochs
     dirty: DirtySet
-    marks: DirtyMarks
+    marks: DirtyMarks | None
     idle: IdleQueues
     cross_dc: CrossDatacenter
     write_path: WritePath
-    originals: Originals
+    originals: Originals | None
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -137,21 +138,22 @@ class FifoPath(Mechanism):
             epochs = [self.epochs.observe(shard_of(queue)) for queue, _ in appends]
             await self.write_path.publish(appends, epochs, await self._append_claimed(appends))
         for queue, duplicates in repeats:
-            with after_a_write(STORED) if appends else nullcontext():
-                await self.originals.complete(queue, duplicates)
+            if self.originals:
+                with after_a_write(STORED) if appends else nullcontext():
+                    await self.originals.complete(queue, duplicates)
             self.listener.deduplicated(queue, duplicates)
-        if self.marks.own or self.dirty:
+        if self.marks and (self.marks.own or self.dirty.by_shard):
             for (queue, _), own in zip(wanted, claims, strict=True):
-                await self._wait_for_dirty_mark(queue, own)
+                await self._wait_for_mark(self.marks, queue, own)
         return [claim for own in claims for claim in own]
 
-    async def _wait_for_dirty_mark(self, queue: Queue, claims: Sequence[Claim]) -> None:
+    async def _wait_for_mark(self, marks: DirtyMarks, queue: Queue, claims: Sequence[Claim]) -> None:
         shard = shard_of(queue)
-        is_unmarked = shard in self.dirty and shard not in self.marks.own
+        is_unmarked = shard in self.dirty and shard not in marks.own
         if is_unmarked and self.dirty.has_any(shard, [claim.address for claim in claims]):
             with after_a_write(STORED):
-                await self.marks.publish(shard)
-        await self.marks.wait_until_visible(shard)
+                await marks.publish(shard)
+        await marks.wait_until_visible(shard)
 
     def _date_by_sequence(self, messages: Sequence[Message], delay_ms: int) -> list[Message]:
         """Moves the sent times of delayed messages up to the time in their last sequence number. Delays must end in the

@@ -58,7 +58,7 @@ class LeasePath(Mechanism):
 
     registry_sync: RegistrySync
     epochs: Epochs
-    marks: DirtyMarks
+    marks: DirtyMarks | None
     fallback: Fallback
     fallback_leases: FallbackLeases
     deadlines: Deadlines
@@ -80,11 +80,12 @@ class LeasePath(Mechanism):
             outcomes = [Outcome.GONE] * len(tickets)
         if outcomes.count(Outcome.DONE) == len(outcomes):
             return outcomes
-        if Outcome.STALE in outcomes and self.marks.is_suspect(shard_of(queue)):
+        doubted = [Outcome.GONE]
+        if Outcome.STALE in outcomes and self.marks and self.marks.is_suspect(shard_of(queue)):
             await self.marks.read()  # If the mark has gone, the cache may be giving the message to another receiver.
             if not self.marks.is_suspect(shard_of(queue)):
                 return await self.fence(queue, tickets, hold_ms)
-        doubted = (Outcome.GONE, Outcome.STALE) if self.marks.is_suspect(shard_of(queue)) else (Outcome.GONE,)
+            doubted.append(Outcome.STALE)
         unknown = [ticket for ticket, outcome in zip(tickets, outcomes, strict=True) if outcome in doubted]
         stored = iter(await self.fallback.check_leases(queue, unknown) if unknown else ())
         return [next(stored) if outcome in doubted else outcome for outcome in outcomes]
@@ -95,7 +96,7 @@ class LeasePath(Mechanism):
         do not know it either, the queue is read again, as in a delete: raises QueuePurged, QueueDoesNotExist."""
         await self._prepare_lease()
         shard, backoff = shard_of(queue), self.registry.build_backoff(queue)
-        held_ms = self.clock.now_ms() + SUSPECT_HOLD_MS if self.marks.is_suspect(shard) else 0
+        held_ms = self.clock.now_ms() + SUSPECT_HOLD_MS if self.marks and self.marks.is_suspect(shard) else 0
         try:
             outcome = await self.cache.hide(shard, ticket, max(until_ms, held_ms), may_shorten=False, backoff=backoff)
         except CacheUnavailable:

@@ -57,7 +57,7 @@ class Pools(Mechanism):
     fallback_leases: FallbackLeases
     write_path: WritePath
     retries: Retries
-    originals: Originals
+    originals: Originals | None
     idle: IdleQueues
 
     async def append(
@@ -135,9 +135,9 @@ class Pools(Mechanism):
         """Returns the owner of each message's key, where it is stored, by the message's address."""
         stored = {one.address: one for one, owner in zip(keyed, owners, strict=True) if owner == one.address}
         earlier = await self.store.read(queue, wanted) if (wanted := sorted(set(owners) - stored.keys())) else []
-        if earlier:
+        if earlier and self.originals:
             await self.originals.complete(queue, [one.address for one in earlier])
-            stored |= {one.address: one for one in earlier}
+        stored |= {one.address: one for one in earlier}
         return {one.address: stored[owner] for one, owner in zip(keyed, owners, strict=True) if owner in stored}
 
     async def filter_taken(self, queue: Queue, keys: dict[int, KeyClaim], successors: Collection[int]) -> set[int]:

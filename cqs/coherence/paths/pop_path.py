@@ -113,7 +113,7 @@ class PopPath(Mechanism):
             begun_ms = self.clock.now_ms() if queue.settings.is_fifo else 0
             addresses = [one.address for one in found]
             if may_delete and found:
-                opened = await self.intents.delete(Write.POP, [(queue, addresses)])
+                opened = await self.intents.delete(Write.POP, queue, addresses)
         except CqsError:
             await self.releases.release(queue, taken, "")
             raise

@@ -12,11 +12,11 @@ cache is absent (`without_cache`), may have missed a change (`suspect_cache`), o
 import contextlib
 from dataclasses import dataclass
 from functools import partial
+from time import perf_counter_ns
 
 import msgspec
 
 from cqs.cache.interface import Received, Residency, Taken, TakeRequest
-from cqs.coherence.entries import to_leases
 from cqs.coherence.evidence.fault_recorder import FaultRecorder
 from cqs.coherence.loading.cache_updates import CacheUpdates
 from cqs.coherence.loading.deadlines import Deadlines
@@ -24,6 +24,7 @@ from cqs.coherence.loading.fill import Filler
 from cqs.coherence.loading.top_up import TopUps
 from cqs.coherence.paths.read_ahead import ReadAhead
 from cqs.coherence.paths.shared_limits import SharedLimits
+from cqs.coherence.queues.cluster_registry import ClusterRegistrySync
 from cqs.coherence.recovery.late_receives import LATE_S, LateReceives
 from cqs.coherence.recovery.lost_leases import LostLeases
 from cqs.coherence.recovery.suspect_cache import SuspectCache
@@ -32,12 +33,15 @@ from cqs.coherence.retention.expiry import Expiry
 from cqs.coherence.retries.interface import Retries
 from cqs.coherence.shared import Mechanism
 from cqs.coherence.state.dirty_marks import DirtyMarks
+from cqs.coherence.state.dirty_set import DirtySet
+from cqs.coherence.state.fallback_leases import FallbackLeases
 from cqs.coherence.state.idle import IdleQueues
 from cqs.coherence.state.releases import Releases
-from cqs.errors import CacheUnavailable, OutcomeUnknown, ServiceUnavailable, StoreUnavailable
+from cqs.errors import CacheUnavailable, Deposed, OutcomeUnknown, ServiceUnavailable, StoreUnavailable
 from cqs.model.invocation import Invocation
 from cqs.model.queue import Queue
 from cqs.model.sharding.shard import shard_of
+from cqs.store.interface import Lease
 from cqs.util.fair_semaphore import Permit
 
 __all__ = ["FromStore", "ReadPath"]
@@ -51,7 +55,10 @@ class ReadPath(Mechanism):
     """Takes a shard's messages for a receive, adds their contents, and stores their leases. Methods that return
     messages raise StoreUnavailable, OutcomeUnknown."""
 
-    marks: DirtyMarks
+    marks: DirtyMarks | None
+    peers: ClusterRegistrySync | None
+    dirty: DirtySet
+    fallback_leases: FallbackLeases
     filler: Filler
     idle: IdleQueues
     deadlines: Deadlines
@@ -68,6 +75,10 @@ class ReadPath(Mechanism):
     read_ahead: ReadAhead
     faults: FaultRecorder
 
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        self._takes = self.metrics.cache.of("take")
+
     async def take(
         self,
         queue: Queue,
@@ -83,38 +94,40 @@ class ReadPath(Mechanism):
         the store may be given up for the cache. That happens only once, since a cache that looks ready may refuse every
         take. With `permit`, a take from the store reserves memory for what it finds, and may raise Overloaded. Raises
         Deposed on a node that may not serve."""
-        self.cluster.membership.check_serving()
-        if self.deadlines.guard.look():
+        if refusal := self.cluster.membership.exclusion.refusal:
+            raise Deposed(refusal)
+        shard, guard, marks = shard_of(queue), self.deadlines.guard, self.marks
+        if guard.is_watching and guard.look():
             await self.deadlines.correct()
-        shard = shard_of(queue)
-        if self.marks.is_outdated():
-            await self.marks.catch_up()
+        if self.idle.active is not None and shard not in self.idle.active:
+            return Taken(received=[])
+        if marks and marks.is_outdated():
+            await marks.catch_up()
             self.cluster.membership.check_serving()
-        is_stopped = queue.settings.is_fifo and self.marks.is_suspect(shard)
-        is_usable = shard not in self.marks.dirty
+        is_stopped = marks and shard.is_fifo and marks.is_suspect(shard)
+        is_usable = shard not in self.dirty.by_shard
         if is_usable and not is_stopped:
             try:
                 if queue.layout is not None and queue.layout.readable > 1 and queue.is_limited:
                     taken = await self.limits.take(queue, request)
                 else:
-                    taken = await self.cache.take(shard, request)
+                    started_ns = perf_counter_ns()
+                    try:
+                        taken = await self.cache.take(shard, request)
+                    except Exception as error:
+                        self._takes.count_failure(error)
+                        raise
+                    self._takes.duration.observe(perf_counter_ns() - started_ns)
                     if taken.is_outdated:
                         taken = await self.filler.reconfigure_and_take(queue, request)
             except CacheUnavailable:
                 is_usable = False
             else:
                 if taken.residency is Residency.READY:
-                    if taken.received:
+                    if taken.revealed or taken.expired or taken.is_low or not request.visibility_ms:
+                        self._follow_up(queue, request, taken)
+                    if taken.received and self.faults.tell is not None:
                         self.faults.note_taken(queue)
-                    if not request.visibility_ms:
-                        self.waiters.wake(queue.uid, len(taken.received), queue.shard)
-                    if taken.revealed:
-                        self.waiters.wake(queue.uid, taken.revealed, queue.shard)
-                        self.listener.revealed(queue, taken.revealed)
-                    if taken.expired:
-                        self.expiry.schedule(queue, taken.expired)
-                    if taken.is_low and not taken.is_over_limit:
-                        self.top_ups.start(queue)
                     return taken
                 if taken.residency is Residency.ABSENT and shard not in self.idle:
                     self.filler.start(queue, may_be_empty=True)
@@ -130,6 +143,18 @@ class ReadPath(Mechanism):
             may_give_up=may_give_up,
             permit=permit,
         )
+
+    def _follow_up(self, queue: Queue, request: TakeRequest, taken: Taken) -> None:
+        """Acts on what a take has found besides its messages."""
+        if not request.visibility_ms:
+            self.waiters.wake(queue.uid, len(taken.received), queue.shard)
+        if taken.revealed:
+            self.waiters.wake(queue.uid, taken.revealed, queue.shard)
+            self.listener.revealed(queue, taken.revealed)
+        if taken.expired:
+            self.expiry.schedule(queue, taken.expired)
+        if taken.is_low and not taken.is_over_limit:
+            self.top_ups.start(queue)
 
     async def give_back_superseded(self, queue: Queue, taken: Taken) -> Taken:
         """Makes the messages ready again that were taken for nobody, and returns the take without them."""
@@ -175,24 +200,32 @@ class ReadPath(Mechanism):
         self.deadlines.has_new_leases = True
         if is_replay:
             await self.lost_leases.confirm_replay(queue, taken, attempt_id)
-        taken = leased = await self.suspect.drop_stale(queue, taken, attempt_id, began_s)
+        shard, marks, peers = shard_of(queue), self.marks, self.peers
+        is_suspect = (marks and marks.is_suspect(shard, began_s)) or (peers and peers.is_stale(queue.key))
+        if is_suspect or shard in self.fallback_leases.by_shard:
+            taken = await self.suspect.drop_stale(queue, taken, attempt_id, began_s)
         if not taken:
             return taken
         if self.read_ahead.due_in:
             self.read_ahead.note_taken(queue, len(taken))
-        is_complete = all([one.message for one in taken])
-        is_contested = self.shared.is_leases_on and not queue.settings.is_fifo and shard_of(queue) in self.marks
+        leased, is_complete = taken, all([one.message for one in taken])
+        is_marked = marks and (marks.own or marks.foreign) and shard in marks
+        is_contested = is_marked and self.shared.is_leases_on and not shard.is_fifo
         try:
             if not is_complete:
                 leased = await self._load_contents(queue, taken)
                 leased = await self.hold_damaged(queue, leased, attempt_id)
-            if queue.settings.is_fifo:
-                await self.store.lease(queue, to_leases(leased))
+            leases = [
+                Lease(one.address, one.hidden_until_ms, one.receive_count, one.first_receive_ms, one.receive_number)
+                for one in leased
+            ]
+            if shard.is_fifo:
+                await self.store.lease(queue, leases)
                 leased = await self.lost_leases.filter_still_held(queue, leased, attempt_id)
             elif is_contested or ((queue.pool or queue.flow) and self._must_store_lease(queue)):
-                await self.store.lease(queue, to_leases(leased))
+                await self.store.lease(queue, leases)
             elif self.shared.is_leases_on:
-                self.store.lease_soon(queue, to_leases(leased))
+                self.store.lease_soon(queue, leases)
         except StoreUnavailable, OutcomeUnknown:
             await self.releases.release(queue, taken, attempt_id)
             raise

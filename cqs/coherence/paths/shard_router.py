@@ -35,7 +35,7 @@ class ShardRouter(Mechanism):
 
     registry_sync: RegistrySync
     dirty: DirtySet
-    marks: DirtyMarks
+    marks: DirtyMarks | None
     idle: IdleQueues
     _turn: int = 0
 
@@ -82,7 +82,7 @@ class ShardRouter(Mechanism):
         self.waiters.ready_shards.discard(shard)
 
     def _is_doubted(self, shard: Shard) -> bool:
-        return shard in self.dirty or (shard.is_fifo and self.marks.is_suspect(shard))
+        return shard in self.dirty or (shard.is_fifo and self.marks is not None and self.marks.is_suspect(shard))
 
 
 def split_by_shard(queue: Queue, numbers: Sequence[int]) -> list[tuple[Queue, list[int]]]:

@@ -48,8 +48,9 @@ class SharedLimits(Mechanism):
         """Takes what the other shards leave of the limits. Only a replay is served while another node has the lock, or
         while another shard is not in the cache. Raises CacheUnavailable only for the shard that `queue` stands for."""
         shard, token = shard_of(queue), self.shared.rng.getrandbits(53) or 1
+        measure = self.metrics.cache.of("take").measure
         if request.request_id or request.retry:
-            repeated = await self.cache.take(shard, replace(request, in_flight_max=0))
+            repeated = await measure(self.cache.take(shard, replace(request, in_flight_max=0)))
             if repeated.received or repeated.revealed:
                 return repeated
         async with self._locks[queue.uid]:
@@ -60,7 +61,7 @@ class SharedLimits(Mechanism):
                 if others is None:
                     return _UNKNOWN
                 request = _narrow(queue, request, others)
-                if (taken := await self.cache.take(shard, request)).is_outdated:
+                if (taken := await measure(self.cache.take(shard, request))).is_outdated:
                     taken = await self.filler.reconfigure_and_take(queue, request)
             finally:
                 is_locked = await self._lock(queue, token, 0)

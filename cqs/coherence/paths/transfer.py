@@ -28,13 +28,11 @@ from typing import NamedTuple
 
 import msgspec
 
-from cqs.cache.interface import Entry, Outcome, Received, State, Ticket
-from cqs.coherence.entries import Entries
+from cqs.cache.interface import Entry, Received, State, Ticket
 from cqs.coherence.evidence.intents import Intents
 from cqs.coherence.evidence.missing import MissingMessages
 from cqs.coherence.loading.cache_updates import CacheUpdates
 from cqs.coherence.loading.fill import Filler
-from cqs.coherence.paths import pop_path
 from cqs.coherence.paths.shard_router import split_by_shard
 from cqs.coherence.queues.activity import Activity
 from cqs.coherence.queues.registry_sync import RegistrySync
@@ -53,7 +51,6 @@ from cqs.util.loops import retry_forever
 ENTRIES_AT_ONCE = 1_000
 PART_BYTES = 1 << 20
 MOVERS_MAX = 4
-POP_POLL_S = 0.25
 HOLD_MS = 60_000
 """How long a message stays hidden in its source if the node that moves it, or is to remove it, dies."""
 Report = Callable[[Queue, Queue, Sequence[tuple[int, Message]]], None]
@@ -77,7 +74,6 @@ class Transfer(Mechanism):
     missing: MissingMessages
     activity: Activity
     registry_sync: RegistrySync
-    entries: Entries
     epochs: Epochs
     filler: Filler
     updates: CacheUpdates
@@ -185,45 +181,10 @@ class Transfer(Mechanism):
             self.intents.doubt(opened)
         else:
             self.intents.end(opened)
-        entries = self.entries.build_new(target, arrived)
+        entries = self.updates.build_entries(target, arrived)
         await self.updates.remove(source, [move.old_address for move in moves])
         await self.updates.put(target, entries, epoch)
         return arrived
-
-    async def remove_moved(self, source: Queue) -> int:
-        """Cleans up after a node that died during a move: removes the messages that it had moved from the source's
-        cache. Returns the time when the last of the other messages in flight becomes visible (ms), 0 if there are none:
-        that node may have taken them and not moved them.
-
-        A message that a pop has just deleted looks the same, and a pop delivers only what its own remove finds. So
-        such messages are kept hidden until they are gone, or until any pop of them has passed its own deadline:
-
-            a pop                        cache              this node                         if it removed at once
-            ─────                        ─────              ─────────                         ─────────────────────
-            takes m ───────────────────► m in flight
-            store.delete(m) ══ done                         the store has no m
-            (slow)                       m in flight ◄───── extends the lease, waits          removes m
-            removes m: delivers it ────► m gone ──────────► goes on                           m is lost
-
-        The lease is looked up after the store is read. A pop with a later one finds nothing stored to deliver.
-        """
-        visible_ms, held = 0, list[tuple[Queue, list[Ticket]]]()
-        for shard in source.list_readable():
-            async for page in self._scan_in_flight(shard):
-                stored = await self.store.filter_stored(shard, [entry.address for entry in page])
-                visible_ms = max([visible_ms, *(entry.visible_ms for entry in page if entry.address in stored)])
-                gone = [entry.address for entry in page if entry.address not in stored]
-                cached = await self.cache.lookup(shard_of(shard), gone) if gone else []
-                if tickets := [Ticket(entry.address, entry.receive_number) for entry in cached if entry]:
-                    held.append((shard, tickets))
-        until_s = self.clock.monotonic_s() + pop_path.LEASE_MS / 1_000
-        while held and self.clock.monotonic_s() < until_s:
-            held = [(shard, left) for shard, tickets in held if (left := await self._hold_or_remove(shard, tickets))]
-            if held:
-                await self.clock.sleep(POP_POLL_S)
-        for shard, tickets in held:
-            await self.updates.remove(shard, [ticket.address for ticket in tickets])
-        return visible_ms
 
     async def remove_vanished(self, source: Queue, end: int) -> None:
         """Reports the ready messages below the address `end` that a shard's cache has and the store lacks, and removes
@@ -239,22 +200,6 @@ class Transfer(Mechanism):
                 await self.updates.remove(source, gone)
             if (after := page.after) is None or after >= end:
                 return
-
-    async def _scan_in_flight(self, source: Queue) -> AsyncIterator[list[Entry]]:
-        """Yields the cache's entries of a shard's messages in flight, page by page."""
-        after: int | None = None
-        while True:
-            page = await self.cache.peek(shard_of(source), State.IN_FLIGHT, after, ENTRIES_AT_ONCE)
-            if page.entries:
-                yield page.entries
-            if (after := page.after) is None:
-                return
-
-    async def _hold_or_remove(self, source: Queue, tickets: Sequence[Ticket]) -> list[Ticket]:
-        """Extends and returns the leases that are current, and removes the messages of those that have ended."""
-        fenced = list(zip(tickets, await self.cache.fence(shard_of(source), tickets, HOLD_MS), strict=True))
-        await self.updates.remove(source, [ticket.address for ticket, outcome in fenced if outcome is Outcome.STALE])
-        return [ticket for ticket, outcome in fenced if outcome is Outcome.DONE]
 
     async def _remove_unstored(self, source: Queue, addresses: Sequence[int]) -> None:
         """Removes from the cache those that the store lacks."""
@@ -302,11 +247,3 @@ class Transfer(Mechanism):
         except QueueDoesNotExist:
             return None
         return await self._move_once(source, target, moves)
-
-
-class StandaloneTransfer(Transfer):
-    """Moves the messages of a node without peers."""
-
-    async def remove_moved(self, source: Queue) -> int:
-        """Does nothing: if such a node dies during a move, its start refills the cache."""
-        return 0

@@ -67,6 +67,7 @@ from cqs.coherence.recovery.consistency_hint import Hints
 from cqs.coherence.recovery.pages import Page, Pages
 from cqs.coherence.shared import Mechanism
 from cqs.coherence.state.dirty_marks import DirtyMarks
+from cqs.coherence.state.dirty_set import DirtySet
 from cqs.coherence.state.epochs import Epochs, ObservedEpoch
 from cqs.coherence.state.fallback_leases import FallbackLeases
 from cqs.errors import CacheUnavailable
@@ -95,7 +96,8 @@ class Fallback(Mechanism):
     StoreUnavailable, OutcomeUnknown."""
 
     epochs: Epochs
-    marks: DirtyMarks
+    dirty: DirtySet
+    marks: DirtyMarks | None
     leases: FallbackLeases
     pages: Pages
     faults: FaultRecorder
@@ -158,7 +160,7 @@ class Fallback(Mechanism):
         """Returns those of the picked messages that this node has leased and may deliver, and whether all were taken,
         deleted or damaged. Nothing may be awaited between picking them and this call."""
         shard, began_s, began_ms = shard_of(queue), self.clock.monotonic_s(), self.clock.now_ms()
-        epoch, is_lost = self.epochs.observe(shard), shard in self.marks or self.faults.has_seen(queue)
+        epoch, is_lost = self.epochs.observe(shard), shard in (self.marks or ()) or self.faults.has_seen(queue)
         addresses = [one.address for one in picked]
         foreign = set(filter(page.is_foreign, addresses))
         owned = set(addresses) - foreign if self.cluster.membership.others and not has_hint else set[int]()
@@ -195,7 +197,7 @@ class Fallback(Mechanism):
             raise
         finally:
             if leased:
-                is_lost = is_lost or shard in self.marks  # The cache may have failed during this take.
+                is_lost = is_lost or shard in (self.marks or ())  # The cache may have failed during this take.
                 self.faults.note_uncached(queue, began_ms, min(one.sent_ms for one in leased), is_lost)
         return kept, not whole
 
@@ -217,8 +219,9 @@ class Fallback(Mechanism):
             if not queue.settings.is_fifo:  # It would prolong the mark, which stops a FIFO queue.
                 self.leases.add(shard, changed)
             await self.store.lease(queue, [changed])
-        await self.marks.record_unconfirmed(shard, [ticket.address])
-        await self.marks.wait_until_visible(shard)
+        await self.dirty.record_unconfirmed(shard, [ticket.address])
+        if self.marks:
+            await self.marks.wait_until_visible(shard)
         return Outcome.DONE
 
     async def check_leases(self, queue: Queue, tickets: Sequence[Ticket]) -> list[Outcome]:
@@ -230,7 +233,7 @@ class Fallback(Mechanism):
     async def is_cache_ready(self, shard: Shard) -> bool:
         """Returns whether the cache can serve the shard again. Never raises."""
         with suppress(CacheUnavailable):
-            return shard not in self.marks.dirty and (await self.cache.state(shard)).residency is Residency.READY
+            return shard not in self.dirty and (await self.cache.state(shard)).residency is Residency.READY
         return False
 
     def _hold(self, shard: Shard, request: TakeRequest, owned: Container[int], message: Stored) -> Received:
@@ -340,8 +343,8 @@ class Fallback(Mechanism):
                 return held
             cached = await self._adopt_unreceived(shard, held)
         except CacheUnavailable:
-            await self.marks.record_unconfirmed(shard, [one.address for one in held])
-            if await self.marks.try_publish(shard):
+            await self.dirty.record_unconfirmed(shard, [one.address for one in held])
+            if not self.marks or await self.marks.try_publish(shard):
                 return held
             await self.marks.wait_until_visible(shard)
             return await self._filter_won(queue, held)

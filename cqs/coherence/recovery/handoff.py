@@ -25,7 +25,6 @@ from cqs.cluster.membership import NODE_TTL_MS
 from cqs.coherence.loading.fill import Filler
 from cqs.coherence.recovery.repair import Repair
 from cqs.coherence.shared import Mechanism
-from cqs.coherence.state.dirty_marks import DirtyMarks
 from cqs.coherence.state.dirty_set import DirtySet
 from cqs.errors import CacheUnavailable
 from cqs.model.queue import Queue
@@ -53,7 +52,6 @@ class Handoff(Mechanism):
     StoreUnavailable, OutcomeUnknown."""
 
     dirty: DirtySet
-    marks: DirtyMarks
     filler: Filler
     repair: Repair
 
@@ -124,7 +122,7 @@ class Handoff(Mechanism):
             await self.repair.reconcile(queue, addresses, deleted)
         except CacheUnavailable:
             self.dirty.add(shard_of(queue), deleted, is_deleted=True)
-            await self.marks.record_unconfirmed(shard_of(queue), addresses)
+            await self.dirty.record_unconfirmed(shard_of(queue), addresses)
         except Exception as error:
             report_failure(error, queue.name)
             return False

@@ -60,7 +60,7 @@ class Repair(Mechanism):
     epochs: Epochs
     windows: Windows
     dirty: DirtySet
-    marks: DirtyMarks
+    marks: DirtyMarks | None
     leases: FallbackLeases
 
     def build_loop(self) -> Loop:
@@ -83,6 +83,8 @@ class Repair(Mechanism):
         """Forgets the fallback leases that have expired, and those that keep a shard marked needlessly. A shard waits
         while it is dirty, being filled or served from the store, and if its cache or store does not respond."""
         self.leases.expire(self.clock.now_ms())
+        if not self.marks:
+            return
         for shard in list(self.marks.own):
             if shard not in self.dirty:
                 with isolate(shard.storage_id, "lease_expiry_postponed"):
@@ -199,7 +201,7 @@ class Repair(Mechanism):
         cached = await self.cache.lookup(shard, others) if others else []
         held = {entry.address for entry in cached if entry and entry.state is State.IN_FLIGHT}
         if due := [address for address in gone if address not in held]:
-            await self.cache.remove(shard, due)
+            await self.metrics.cache.of("remove").measure(self.cache.remove(shard, due))
         return [entry.address for entry in cached if entry]
 
     async def _put(self, queue: Queue, shard: Shard, entries: Sequence[Entry], observed: ObservedEpoch) -> bool:
@@ -214,7 +216,7 @@ class Repair(Mechanism):
                 "The cache was not repaired, because what was read from the store may be out of date."
             )
         window = self.windows.choose_size(queue, bool(entries[0].group))
-        residency = await self.cache.put(shard, entries, observed.epoch, window)
+        residency = await self.metrics.cache.of("put").measure(self.cache.put(shard, entries, observed.epoch, window))
         self.waiters.wake(queue.uid, len(entries), queue.shard)
         if shard.is_fifo and residency is not Residency.ABSENT and await self._is_any_kept_out(queue, entries):
             return False

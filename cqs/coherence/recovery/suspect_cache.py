@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from cqs.cache.interface import Entry, Received, State
 from cqs.coherence.entries import compute_free_ms, to_entry, to_state
 from cqs.coherence.loading.cache_updates import CacheUpdates
-from cqs.coherence.queues.registry_sync import RegistrySync
+from cqs.coherence.queues.cluster_registry import ClusterRegistrySync
 from cqs.coherence.recovery.lost_leases import LostLeases
 from cqs.coherence.shared import Mechanism
 from cqs.coherence.state.dirty_marks import DirtyMarks
@@ -27,8 +27,8 @@ class SuspectCache(Mechanism):
     """Filters out of a take the messages that the store shows as deleted, purged or leased to another receiver. Methods
     raise StoreUnavailable, OutcomeUnknown."""
 
-    registry_sync: RegistrySync
-    marks: DirtyMarks
+    peers: ClusterRegistrySync | None
+    marks: DirtyMarks | None
     fallback_leases: FallbackLeases
     updates: CacheUpdates
     releases: Releases
@@ -44,14 +44,14 @@ class SuspectCache(Mechanism):
         delivers n from the store, for 30 s               takes n ── n is leased ──► hidden until that lease ends
         """
         shard = shard_of(queue)
-        leases = self.fallback_leases.get_active(shard, self.clock.now_ms()) if shard in self.fallback_leases else {}
-        is_suspect, may_be_purged = self.marks.is_suspect(shard, began_s), self.registry_sync.is_stale(queue.key)
-        if not (leases or is_suspect or may_be_purged):
-            return taken
         now_ms = self.clock.now_ms()
+        leases = self.fallback_leases.get_active(shard, now_ms)
+        is_suspect = self.marks and self.marks.is_suspect(shard, began_s)
         try:
-            if may_be_purged and not await self.registry_sync.is_current(queue):
+            if self.peers and self.peers.is_stale(queue.key) and not await self.peers.is_current(queue):
                 return []
+            if not (leases or is_suspect):
+                return taken
             own = [leases[one.address] for one in taken if one.address in leases]
             gone, stored = await self._read_store(queue, taken) if is_suspect or own else (set[int](), {})
             leases = self._forget_ended(queue, own, stored, now_ms) if own else leases
@@ -127,7 +127,8 @@ class SuspectCache(Mechanism):
         known = [(one, stored[one.address]) for one in taken if one.address in stored]
         superseded = [(one, lease) for one, lease in known if lease.receive_number > one.receive_number]
         if superseded:
-            await self.cache.put(shard_of(queue), [self._to_entry(queue, one, lease) for one, lease in superseded])
+            entries = [self._to_entry(queue, one, lease) for one, lease in superseded]
+            await self.metrics.cache.of("put").measure(self.cache.put(shard_of(queue), entries))
             await self.cache.give_back(shard_of(queue), [one.ticket for one, _ in superseded])
         return {one.address for one, _ in superseded}
 

@@ -8,7 +8,7 @@ a set of queues once. A queue is marked if a node has lately recorded a send to 
 It looks twice, because between append and put every message is briefly in the store only. The last read prevents the
 return of a message deleted meanwhile (a removal also leaves a tombstone).
 
-    a pass           the marked queues (`cqs.coherence.queues.activity`), every PASS_MS
+    a pass           the marked queues (`cqs.coherence.queues.cluster_activity`), every PASS_MS
     a full pass      the other queues, slowly, for what no mark tells of
     the cold pass    all queues, quickly, by the node that made a cold start: nobody knows which hold messages
     a refill pass    the provisional fills (`cqs.coherence.loading.fill`), quickly, by the node that made them

@@ -21,6 +21,7 @@ import msgspec
 
 from cqs.cache.interface import Received, Taken, TakeRequest
 from cqs.coherence.loading.fill import Filler
+from cqs.coherence.queues.cluster_registry import ClusterRegistrySync
 from cqs.coherence.queues.registry_sync import RegistrySync
 from cqs.coherence.recovery.fallback import Fallback
 from cqs.coherence.recovery.rate_shares import RateShares
@@ -53,7 +54,8 @@ class WithoutCache(Mechanism):
     Methods raise StoreUnavailable, OutcomeUnknown."""
 
     registry_sync: RegistrySync
-    marks: DirtyMarks
+    peers: ClusterRegistrySync | None
+    marks: DirtyMarks | None
     filler: Filler
     fallback: Fallback
     searches: Searches
@@ -93,7 +95,7 @@ class WithoutCache(Mechanism):
         with self.searches.admit(queue, is_waiting=request.is_waiting) as is_admitted:
             if not is_admitted:
                 return FromStore([])
-            if not (is_usable or await self.marks.try_publish(shard)):
+            if self.marks and not (is_usable or await self.marks.try_publish(shard)):
                 if request.is_waiting:  # The page is read while the mark spreads.
                     self.searches.enqueue(queue)
                 return FromStore([])
@@ -126,8 +128,8 @@ class WithoutCache(Mechanism):
             return []
         if cluster.homes is not None and not await cluster.homes.may_serve_from_store(shard):
             return []
-        may_be_retired = shard not in self.marks.own or self.registry_sync.may_be_retired(queue)
-        if may_be_retired and not await self.registry_sync.is_current(queue):
+        is_known = self.marks and shard in self.marks.own and self.peers and not self.peers.may_be_retired(queue)
+        if not (is_known or await self.registry_sync.is_current(queue)):
             return []
         request = msgspec.structs.replace(request, count_max=len(wanted))
         shared = permit and permit.fork()  # The take may outlast the receive that began it.

@@ -31,7 +31,8 @@ class ClockGuard:
     def __init__(self, *, clock: Clock, store: Store, second: Clock | None = None) -> None:
         """`second` is the machine's own clock, if `clock` is that of a pair's database."""
         self._clock, self._store, self._second = clock, store, second
-        self._offset_ms: int | None = None
+        self.is_watching = False
+        self._offset_ms = 0
         """The wall clock minus the monotonic clock, at the last check."""
         self._saved = ClockState(0)
         self._ahead_ms = self._jumped_ms = 0
@@ -48,7 +49,7 @@ class ClockGuard:
         """Begins to watch the clock, and compares it with the time that the last run stored. Raises
         StoreUnavailable."""
         last_ms, self._ahead_ms, self._jumped_ms = await self._store.read_clock()
-        self.last_run_ms = last_ms
+        self.is_watching, self.last_run_ms = True, last_ms
         self._offset_ms, now_ms = self._measure_offset_ms(), self._clock.now_ms()
         self.read()  # An earlier doubt that has run out is not renewed by this gap.
         self._record_step(now_ms - (last_ms or now_ms), GAP_MS)
@@ -56,8 +57,8 @@ class ClockGuard:
     def look(self) -> bool:
         """Notices a step since the last look, and returns whether one back is still to be corrected. Cheap; call it
         often."""
-        if self._offset_ms is not None:
-            offset_ms = self._measure_offset_ms()
+        if self.is_watching:
+            offset_ms = self._clock.now_ms() - round(self._clock.monotonic_s() * 1_000)
             if abs(offset_ms - self._offset_ms) > JUMP_MS:
                 offset_ms = self._measure_offset_ms()  # The process may have been paused between the two clocks.
                 self._record_step(offset_ms - self._offset_ms, JUMP_MS)

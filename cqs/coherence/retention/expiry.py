@@ -32,7 +32,7 @@ from cqs.coherence.queues.registry_sync import RegistrySync
 from cqs.coherence.retention.clock_guard import HOLD_MS, ClockGuard
 from cqs.coherence.retention.expiry_log import ExpiryLog
 from cqs.coherence.shared import Mechanism
-from cqs.coherence.state.dirty_marks import DirtyMarks
+from cqs.coherence.state.dirty_set import DirtySet
 from cqs.errors import CqsError
 from cqs.events import Write
 from cqs.model import ids
@@ -70,7 +70,7 @@ class Expiry(Mechanism):
 
     intents: Intents
     missing: MissingMessages
-    marks: DirtyMarks
+    dirty: DirtySet
     registry_sync: RegistrySync
     entries: Entries
     guard: ClockGuard
@@ -228,7 +228,7 @@ class Expiry(Mechanism):
             early = [message.address for message in stored if message.sent_ms > recent_ms]
             if early:
                 _log.warning("expired_too_early", queue=queue.name, count=len(early), hint="a clock may be wrong")
-                await self.marks.record_unconfirmed(shard_of(queue), early)
+                await self.dirty.record_unconfirmed(shard_of(queue), early)
         return expired
 
     def _hold(self, queue: Queue, doubted: Sequence[Stored]) -> list[int]:
@@ -269,7 +269,7 @@ class Expiry(Mechanism):
         message that a damaged database can't delete is left, since it would hold up all that expire after it."""
         opened: Sequence[Intent] = ()
         try:
-            opened = await self.intents.delete(Write.EXPIRE, [(queue, addresses)])
+            opened = await self.intents.delete(Write.EXPIRE, queue, addresses)
         except Damaged:
             left = await self.store.filter_stored(queue, addresses)
             addresses = [address for address in addresses if address not in left]

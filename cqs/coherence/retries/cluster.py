@@ -40,15 +40,15 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import batched, combinations
-from typing import ClassVar, NamedTuple
+from typing import NamedTuple
 
 from cqs.cache import sends
 from cqs.cache.interface import Received
 from cqs.cache.sends import Copy, Stage
 from cqs.coherence.evidence.intents import Intents
 from cqs.coherence.loading.cache_updates import CacheUpdates
-from cqs.coherence.queues.registry_sync import RegistrySync
-from cqs.coherence.retries.interface import Appends, Earlier, Invoked, Retries
+from cqs.coherence.queues.cluster_registry import ClusterRegistrySync
+from cqs.coherence.retries.interface import Earlier, Invoked, Retries
 from cqs.errors import CacheUnavailable, CqsError, OutcomeUnknown, StoreUnavailable
 from cqs.events import Write
 from cqs.model import ids
@@ -78,10 +78,8 @@ class ClusterRetries(Retries):
     """Finds the stored copy for a repeated send, and discards second copies. An unreachable cache knows no send, so
     every copy then stays."""
 
-    is_recording: ClassVar[bool] = True
-
     intents: Intents
-    registry_sync: RegistrySync
+    registry_sync: ClusterRegistrySync
     updates: CacheUpdates
 
     def __post_init__(self) -> None:
@@ -103,6 +101,7 @@ class ClusterRetries(Retries):
         return [answers.get(call) if call else None for call in calls]
 
     async def record_stored(self, queue: Queue, messages: Sequence[Message]) -> None:
+        """Records stored messages that their put may not have recorded."""
         await self._exchange(queue, [one for one in messages if one.invocation], Stage.STORED)
 
     async def record_failed(self, queue: Queue, messages: Sequence[Message], error: CqsError) -> None:
@@ -116,15 +115,15 @@ class ClusterRetries(Retries):
         needless = [one for one, copies in pairs if _may_discard(one) and self._choose_earlier(queue, one, copies)]
         await self._exchange(queue, needless, Stage.WITHDRAWN, is_everywhere=True)
 
-    async def drop_second_copies(self, queue: Queue, messages: Sequence[Message]) -> tuple[Appends, Appends]:
-        stored = [(queue, messages)]
+    async def drop_second_copies(
+        self, queue: Queue, messages: Sequence[Message]
+    ) -> tuple[Sequence[Message], Sequence[Message]]:
+        """Withdraws the retries that an earlier attempt answers, among messages that this node has just stored and not
+        yet put. Returns those that are to be put, and those that the store still has, since a delete may fail."""
         repeats = [one for one in messages if one.invocation and one.invocation.attempt > 1]
-        if not (repeats and (withdrawn := await self._decide(queue, repeats))):
-            return stored, stored
+        withdrawn = await self._decide(queue, repeats)
         kept = [one for one in messages if one.address not in withdrawn]
-        if await self._discard(queue, withdrawn):
-            stored = [(queue, kept)] if kept else []
-        return [(queue, kept)], stored
+        return kept, kept if await self._discard(queue, withdrawn) else messages
 
     async def _decide(self, queue: Queue, repeats: Sequence[Message]) -> dict[int, int]:
         """Decides whether these stored repeats stay. Returns the address of each that it withdraws, with that of the
@@ -221,8 +220,7 @@ class ClusterRetries(Retries):
         store fails, that is left to whoever reads them next. Never raises."""
         if addresses := list(kept_for):
             with suppress(StoreUnavailable, OutcomeUnknown):
-                parts = [(queue, addresses)]
-                opened = await self.intents.delete(Write.DELETE, parts)
+                opened = await self.intents.delete(Write.DELETE, queue, addresses)
                 self.listener.discarded(queue, list(kept_for.items()))
                 self.intents.end(opened)
                 await self.updates.remove(queue, addresses)

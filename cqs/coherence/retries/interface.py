@@ -4,16 +4,11 @@
 itself, and `cluster` for one of several nodes. FIFO sends need neither, since they claim an id.
 
     wait_for_attempts ─► begin ─► choose a shard and an address ─► withdraw_answered ─► store the rest ─► end
-
-Where the cache has the records of sends, storing the rest takes these steps (`cqs.coherence.paths.write_path`):
-
-    store.append ─► drop_second_copies ─► cache.put, which records the others
-         └─ fails ─► record_failed             └─ may not have ─► record_stored
 """
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
-from typing import ClassVar, Protocol
+from typing import Protocol
 
 from cqs.cache.interface import Received
 from cqs.coherence.shared import Mechanism
@@ -49,9 +44,6 @@ Appends = Sequence[tuple[Queue, Sequence[Message]]]
 class Retries(Mechanism):
     """Makes a send that is retried take effect once. Belongs to the event loop. Only `find_earlier` and
     `withdraw_answered` raise."""
-
-    is_recording: ClassVar[bool] = False
-    """Whether sends with an invocation are to be recorded in the cache, because the store does not know them."""
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -90,14 +82,6 @@ class Retries(Mechanism):
     async def record_failed(self, queue: Queue, messages: Sequence[Message], error: CqsError) -> None:
         """Records that the append of these messages has failed, so that a retry is not answered from an earlier call
         with the same id."""
-
-    async def drop_second_copies(self, queue: Queue, messages: Sequence[Message]) -> tuple[Appends, Appends]:
-        """Withdraws the retries that an earlier attempt answers, among messages that this node has just stored and not
-        yet put. Returns the part that is to be put, and what the store still has, since a delete may fail."""
-        return [(queue, messages)], [(queue, messages)]
-
-    async def record_stored(self, queue: Queue, messages: Sequence[Message]) -> None:
-        """Records stored messages that their put may not have recorded."""
 
     async def filter_needed(self, queue: Queue, taken: list[Received], read: Sequence[Message]) -> list[Received]:
         """Discards the second copies among the messages that a receive has `read` from the store, and returns the rest

@@ -1,4 +1,5 @@
-"""Finishes the original send when a duplicate arrives, since the original may have been stored but never cached."""
+"""Finishes the original send when a duplicate arrives, since the original may have been stored but never cached. Only
+a cluster needs this: if one server dies between append and put, its start refills the cache."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -6,9 +7,9 @@ from dataclasses import dataclass
 from cqs.coherence.entries import Entries
 from cqs.coherence.loading.cache_updates import CacheUpdates
 from cqs.coherence.queues.activity import Activity
-from cqs.coherence.queues.registry_sync import RegistrySync
+from cqs.coherence.queues.cluster_registry import ClusterRegistrySync
 from cqs.coherence.shared import Mechanism
-from cqs.coherence.state.dirty_marks import DirtyMarks
+from cqs.coherence.state.dirty_set import DirtySet
 from cqs.coherence.state.epochs import Epochs
 from cqs.errors import CacheUnavailable
 from cqs.model.queue import Queue
@@ -21,10 +22,10 @@ class Originals(Mechanism):
     StoreUnavailable if nothing was changed, and OutcomeUnknown if that is not known."""
 
     activity: Activity
-    registry_sync: RegistrySync
+    registry_sync: ClusterRegistrySync
     entries: Entries
     epochs: Epochs
-    marks: DirtyMarks
+    dirty: DirtySet
     updates: CacheUpdates
 
     async def complete(self, queue: Queue, addresses: Sequence[int]) -> None:
@@ -40,13 +41,13 @@ class Originals(Mechanism):
             messages += await self.scans.read_underreplicated(queue, missing)
         if messages and not self.store.reads_confirm:
             await self.activity.mark(queue)
-            await self.store.append(queue, messages)
+            await self.metrics.store.of("append").measure(self.store.append(queue, messages))
         stored = [message.address for message in messages]
         cached = await self.updates.look_up(queue, stored) if stored else []
         uncached = [address for address, entry in zip(stored, cached, strict=True) if entry is None]
         entries = await self.entries.load(queue, uncached)
         if await self.updates.put(queue, entries, epoch, is_repeat=True) and await self._is_kept_out(queue, uncached):
-            await self.marks.record_unconfirmed(shard_of(queue), uncached)
+            await self.dirty.record_unconfirmed(shard_of(queue), uncached)
 
     async def _is_kept_out(self, queue: Queue, addresses: Sequence[int]) -> bool:
         """Returns whether a tombstone (the cache's record of a removal) may keep one of these messages out of a FIFO
@@ -57,8 +58,3 @@ class Originals(Mechanism):
             return bool(await self.cache.filter_removed(shard_of(queue), addresses))
         except CacheUnavailable:
             return True
-
-
-class StandaloneOriginals(Originals):
-    async def complete(self, queue: Queue, addresses: Sequence[int]) -> None:
-        """Does nothing: if a node without peers dies between append and put, its start refills the cache."""

@@ -1,4 +1,4 @@
-"""Warns all nodes that a shard's cache may be wrong.
+"""Warns all nodes of a cluster that a shard's cache may be wrong.
 
 When the cache does not confirm a change, the node writes a record called a dirty mark to the store. While a shard is
 marked, its cache is suspect: every node checks messages against the store before it delivers them.
@@ -62,7 +62,7 @@ from cqs.cluster.membership import LEASE_S
 from cqs.coherence.shared import Mechanism
 from cqs.coherence.state.dirty_set import DirtySet
 from cqs.coherence.state.fallback_leases import FallbackLeases
-from cqs.errors import CqsError
+from cqs.errors import CqsError, after_a_write
 from cqs.model import ids
 from cqs.model.sharding.shard import Shard, shard_of
 from cqs.store.coordination import DirtyMark
@@ -115,6 +115,7 @@ class DirtyMarks(Mechanism):
         self._writing: WeakValueDictionary[int, asyncio.Lock] = WeakValueDictionary()
         """By storage id, held while a mark is written, or a stray one is removed."""
         self._reads = SerialCoalescer()
+        self.dirty.warn = self._try_cover
 
     def __contains__(self, shard: Shard) -> bool:
         """Returns whether any node has marked the shard, as of the last read."""
@@ -135,7 +136,8 @@ class DirtyMarks(Mechanism):
         now_s = self._needed_s = self.clock.monotonic_s()
         if now_s - taken_s >= LINGER_S and not shard.is_fifo:
             return True
-        return shard in self or now_s - self._read_s >= FRESH_S or now_s - self.heartbeat_s >= LEASE_S
+        is_marked = bool(self.own or self.foreign) and shard in self
+        return is_marked or now_s - self._read_s >= FRESH_S or now_s - self.heartbeat_s >= LEASE_S
 
     def is_outdated(self) -> bool:
         """Returns whether the marks are too old to trust any cache."""
@@ -147,10 +149,9 @@ class DirtyMarks(Mechanism):
         with contextlib.suppress(CqsError, TimeoutError):
             await asyncio.wait_for(self._read_if_older(FRESH_S), FRESH_S)
 
-    async def record_unconfirmed(self, shard: Shard, addresses: Sequence[int], *, is_deleted: bool = False) -> None:
-        """Makes these addresses dirty, and marks them. Never raises: the client's success stands, and a mark that can't
-        be written now is written later."""
-        self.dirty.add(shard, addresses, is_deleted=is_deleted)
+    async def _try_cover(self, shard: Shard, addresses: Sequence[int]) -> None:
+        """Marks these addresses. Never raises: the client's success stands, and a mark that can't be written now is
+        written later."""
         try:
             await self._cover(shard, addresses)
         except CqsError as error:
@@ -171,6 +172,13 @@ class DirtyMarks(Mechanism):
         """Marks the shard, and returns when every node checks its cache against the store."""
         if not await self.try_publish(shard):
             await self.wait_until_visible(shard)
+
+    async def publish_deletes(self, shard: Shard) -> None:
+        """Returns when no node delivers the deleted messages that the cache may still hold. Raises OutcomeUnknown."""
+        with after_a_write(
+            "The message was deleted, but the other nodes could not be told and may still deliver it. Delete it again."
+        ):
+            await self.publish(shard)
 
     async def wait_until_visible(self, shard: Shard) -> None:
         """Returns when every node has seen this node's mark, if there is one. Never raises."""
@@ -324,22 +332,6 @@ class DirtyMarks(Mechanism):
                     continue
                 _log.warning("shard_of_a_dead_node_dropped_to_be_filled", queue=queue.name, life=mark.node)
             await self.cluster.coordination.repaired(mark)
-
-
-class StandaloneMarks(DirtyMarks):
-    """Serves a node without peers, which has nobody to warn. It writes no marks, and no cache is suspect."""
-
-    def is_suspect(self, shard: Shard, taken_s: float = math.inf) -> bool:
-        return False
-
-    def is_outdated(self) -> bool:
-        return False
-
-    async def try_publish(self, shard: Shard) -> bool:
-        return True
-
-    async def _cover(self, shard: Shard, addresses: Iterable[int]) -> None:
-        pass
 
 
 def _to_key(mark: DirtyMark) -> tuple[int, int, int]:

@@ -21,7 +21,7 @@ that was suspended in between for so long that the shard may have dropped its to
 fence: it carries no content, and whoever needs that reads it from the store.
 """
 
-from collections.abc import Sequence
+from collections.abc import Awaitable, Sequence
 from dataclasses import dataclass
 
 import msgspec
@@ -60,54 +60,62 @@ class Epochs(Mechanism):
 
     def __post_init__(self) -> None:
         super().__post_init__()
-        self._by_shard: dict[Shard, int] = {}
+        self.by_shard: dict[Shard, int] = {}
 
     def __contains__(self, shard: Shard) -> bool:
         """Returns whether this node has seen the shard in its cache."""
-        return shard in self._by_shard
+        return shard in self.by_shard
 
     def observe(self, shard: Shard) -> ObservedEpoch:
         """Returns the shard's last known epoch, for a later `put_fenced`. Call this before reading or writing the
         store."""
-        return ObservedEpoch(self._by_shard.get(shard, UNKNOWN), self.clock.monotonic_s())
+        return ObservedEpoch(self.by_shard.get(shard, UNKNOWN), self.clock.monotonic_s())
 
     def record(self, shard: Shard, epoch: int) -> ObservedEpoch:
         """Records an epoch that the cache has just reported."""
-        if len(self._by_shard) >= _SHARDS_MAX and shard not in self._by_shard:
-            self._by_shard.clear()
-        self._by_shard[shard] = epoch
+        if len(self.by_shard) >= _SHARDS_MAX and shard not in self.by_shard:
+            self.by_shard.clear()
+        self.by_shard[shard] = epoch
         return self.observe(shard)
 
     def forget(self, shard: Shard) -> None:
-        self._by_shard.pop(shard, None)
+        self.by_shard.pop(shard, None)
 
     def validate(self, observed: ObservedEpoch) -> int:
         """Returns the epoch, or UNKNOWN if it was observed too long ago: this process may have been suspended."""
         return observed.epoch if self.clock.monotonic_s() - observed.at_s < STALE_S else UNKNOWN
 
-    async def put_fenced(
-        self, queue: Queue, entries: Sequence[Entry], observed: ObservedEpoch, is_repeat: bool = False
+    async def put_fenced(self, queue: Queue, entries: Sequence[Entry], observed: ObservedEpoch) -> Residency:
+        """Puts messages that were read from or written to the store after `observed`, or else goes on as `put_again`.
+        Idempotent. Raises CacheUnavailable, StoreUnavailable."""
+        window, is_known = self.windows.choose_size(queue, bool(entries[0].group)), observed.epoch != UNKNOWN
+        if is_known and (residency := await self._put(queue, entries, observed, window)) is not Residency.ABSENT:
+            return residency
+        return await self.put_again(queue, entries, observed, window)
+
+    async def put_again(
+        self, queue: Queue, entries: Sequence[Entry], observed: ObservedEpoch, window: int
     ) -> Residency:
-        """Puts messages that were read from or written to the store after `observed`. If the shard's epoch differs,
-        puts what the store has of them now, with their current leases. `is_repeat` says that they have probably been
-        put before. Idempotent. Raises CacheUnavailable, StoreUnavailable."""
+        """Goes on with a put that the shard has rejected, or that was left out for want of an epoch. It puts what the
+        store has of the messages now, with their current leases. Raises as `put_fenced`."""
         shard = shard_of(queue)
-        window = 0 if is_repeat else self.windows.choose_size(queue, bool(entries and entries[0].group))
         for tries in range(_TRIES):
-            is_put = tries > 0 or observed.epoch != UNKNOWN
-            if is_put:
-                residency = await self.cache.put(shard, entries, self.validate(observed), window)
-                if residency is not Residency.ABSENT:
-                    return residency
             state = await self.cache.state(shard)
-            if state.residency is Residency.ABSENT:
-                if is_put:
-                    return Residency.ABSENT
-                continue  # If its home is elsewhere, the put announces the messages there.
-            if state.residency is Residency.READY:
-                self.faults.note_cached(shard)
-            observed = self.record(shard, state.epoch)
-            entries = await self.entries.load(queue, [one.address for one in entries])
-            if not entries:
-                return state.residency
+            if state.residency is not Residency.ABSENT:
+                if state.residency is Residency.READY:
+                    self.faults.note_cached(shard)
+                observed = self.record(shard, state.epoch)
+                entries = await self.entries.load(queue, [one.address for one in entries])
+                if not entries:
+                    return state.residency
+            elif tries or observed.epoch != UNKNOWN:  # An absent shard gets one put, which a home elsewhere hears of.
+                return Residency.ABSENT
+            if (residency := await self._put(queue, entries, observed, window)) is not Residency.ABSENT:
+                return residency
         raise CacheUnavailable(f"The cache of {queue.name} was emptied again and again during this call. Try again.")
+
+    def _put(
+        self, queue: Queue, entries: Sequence[Entry], observed: ObservedEpoch, window: int
+    ) -> Awaitable[Residency]:
+        put = self.cache.put(shard_of(queue), entries, self.validate(observed), window)
+        return self.metrics.cache.of("put").measure(put)

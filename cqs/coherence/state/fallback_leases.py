@@ -58,15 +58,11 @@ class FallbackLeases(Mechanism):
 
     def __post_init__(self) -> None:
         super().__post_init__()
-        self._by_shard: dict[Shard, dict[int, Lease]] = {}
+        self.by_shard: dict[Shard, dict[int, Lease]] = {}
         self._first_end_ms: dict[Shard, int] = {}
         """For each shard, a time before which none of its leases ends."""
         self._writers: dict[Shard, int] = {}
         self._number = 0
-
-    def __contains__(self, shard: Shard) -> bool:
-        """Returns whether the shard has leases, expired or not."""
-        return shard in self._by_shard
 
     def next_number(self, now_ms: int, rng: random.Random, last: int = 0, lead_ms: int = 0) -> int:
         """Returns a receive number above those of earlier fills, and unlikely to equal another node's. It is above the
@@ -80,7 +76,7 @@ class FallbackLeases(Mechanism):
 
     def get_active(self, shard: Shard, now_ms: int) -> dict[int, Lease]:
         """Returns the unexpired leases; expired ones are dropped."""
-        held = self._by_shard.get(shard)
+        held = self.by_shard.get(shard)
         if held is None:
             return {}
         if self._first_end_ms[shard] <= now_ms:
@@ -88,7 +84,7 @@ class FallbackLeases(Mechanism):
                 del held[address]
             self._first_end_ms[shard] = min((lease.hidden_until_ms for lease in held.values()), default=0)
         if not held:
-            del self._by_shard[shard], self._first_end_ms[shard]
+            del self.by_shard[shard], self._first_end_ms[shard]
         return held
 
     @contextmanager
@@ -108,15 +104,15 @@ class FallbackLeases(Mechanism):
 
     def expire(self, now_ms: int) -> None:
         """Drops the expired leases of all shards, also of those that are deleted or never read again."""
-        for shard in list(self._by_shard):
+        for shard in list(self.by_shard):
             self.get_active(shard, now_ms)
 
     def add(self, shard: Shard, lease: Lease) -> None:
-        self._by_shard.setdefault(shard, {})[lease.address] = lease
+        self.by_shard.setdefault(shard, {})[lease.address] = lease
         self._first_end_ms[shard] = min(self._first_end_ms.get(shard, 0), lease.hidden_until_ms)
 
     def discard(self, shard: Shard, addresses: Sequence[int]) -> None:
-        held = self._by_shard.get(shard)
+        held = self.by_shard.get(shard)
         if held is not None:
             for address in addresses:
                 held.pop(address, None)

@@ -15,7 +15,7 @@ store. Writes wait until the shard is ready. Otherwise the new shard could miss 
                                     appends m, puts m: absent, so left to the fill
     creates the shard, empty        m is in no cache
 
-A node with peers can't know that a queue is empty, and none is idle here (see `cqs.coherence.queues.activity`).
+A node with peers can't know that a queue is empty, and none is idle here (`cqs.coherence.queues.cluster_activity`).
 """
 
 import asyncio
@@ -56,17 +56,18 @@ class IdleQueues(Mechanism):
         super().__post_init__()
         self.written: set[Shard] = set()
         """Active shards that were written to since the last `evict`. Before a write to any other, call `activate`."""
-        self._active: set[Shard] | None = None
+        self.active: set[Shard] | None = None
+        """The shards that are not idle, or None if no queue may be idle."""
         self._empty: set[Shard] = set()
         """The shards that the last `evict` found empty."""
         self._locks: WeakValueDictionary[Shard, asyncio.Lock] = WeakValueDictionary()
 
     def __contains__(self, shard: Shard) -> bool:
-        return self._active is not None and shard not in self._active
+        return self.active is not None and shard not in self.active
 
     def begin(self, active: Iterable[Queue]) -> None:
         """Makes all queues idle but these."""
-        self._active = set(map(shard_of, active))
+        self.active = set(map(shard_of, active))
 
     async def drop_leftovers(self) -> None:
         """Drops what a cache server still has of idle queues. Tries all before it raises CacheUnavailable."""
@@ -93,19 +94,19 @@ class IdleQueues(Mechanism):
                         await self.cache.drop(shard, keeps_pops=True)
                         if newest := self.registry.of_storage(shard.storage_id):  # Not purged or deleted meanwhile.
                             await create_empty_shard(self.cache, self.epochs, newest)
-        if self._active is not None:
+        if self.active is not None:
             self.activity.add(queue)
             self.mark_written(shard)
 
     def mark_written(self, shard: Shard) -> None:
         """Records that the store may have messages of the shard, even if it was evicted during a slow write."""
-        if self._active is not None:
-            self._active.add(shard)
+        if self.active is not None:
+            self.active.add(shard)
             self.written.add(shard)
 
     def forget(self, shard: Shard) -> None:
         """Forgets a shard that the cache has dropped because its queue was purged or deleted."""
-        for shards in (self._active or set(), self.written, self._empty):
+        for shards in (self.active or set(), self.written, self._empty):
             shards.discard(shard)
         self.epochs.forget(shard)
 
@@ -128,7 +129,7 @@ class IdleQueues(Mechanism):
     async def evict(self) -> None:
         """Drops the shards that have been empty and unwritten since the last call, and those of purged or deleted
         queues. Raises CacheUnavailable."""
-        active = self._active or set()
+        active = self.active or set()
         unwritten = list(active - self.written)
         was_empty, self._empty, self.written = self._empty, set(), set()
         for start in range(0, len(unwritten), SURVEYED_MAX):

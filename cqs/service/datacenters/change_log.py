@@ -13,7 +13,7 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
-from cqs.coherence.queues.registry_sync import build_announcement
+from cqs.coherence.queues.cluster_registry import build_announcement
 from cqs.errors import CqsError, OutcomeUnknown, StoreUnavailable
 from cqs.model.queue import Queue
 from cqs.service.engine import Engine

@@ -27,7 +27,7 @@ from functools import partial
 import structlog
 from msgspec.structs import replace
 
-from cqs.coherence.queues.registry_sync import SYNC_MS
+from cqs.coherence.queues.cluster_registry import SYNC_MS
 from cqs.coherence.sequence_order import Batch, sort_by_sequence
 from cqs.errors import (
     InvalidAttributeValue,

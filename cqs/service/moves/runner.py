@@ -176,10 +176,10 @@ async def _begin(engine: Engine, handle: str) -> int:
     if task is None or task.status is not MoveStatus.RUNNING:
         return 0
     source = source_of(task, engine.registry)
-    if source is None:
+    if source is None or engine.coherence.abandoned_moves is None:
         return 0
     report_progress(HOLD_MS / 1_000)
-    held_until_ms = await engine.coherence.transfer.remove_moved(source)
+    held_until_ms = await engine.coherence.abandoned_moves.remove_moved(source)
     return min(held_until_ms, engine.clock.now_ms() + HOLD_MS)
 
 

@@ -40,5 +40,5 @@ async def apply(engine: Engine, before: Queue, after: Queue) -> None:
             if is_switched:
                 await coherence.filler.fill_for_peek(current)
     engine.waiters.wake_all(after.uid)
-    if is_switched:
-        await coherence.registry_sync.wait_until_synced()
+    if is_switched and coherence.peers:
+        await coherence.peers.wait_until_synced()

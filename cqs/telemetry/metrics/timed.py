@@ -2,6 +2,9 @@
 
 A proxy with the same contract forwards its calls to the inner object and times them (about half a microsecond each).
 Calls that do not wait (`lease_soon`), stream (`scan`) or are properties (`damage`) are forwarded untimed.
+
+The calls that every message makes (`TIMED_BY_CALLERS`) are forwarded untimed too, since the proxy would cost each of
+them a coroutine. The route of a message reads the time around them, and any other caller uses `CallTimes.measure`.
 """
 
 import inspect
@@ -10,9 +13,11 @@ from operator import attrgetter
 from time import perf_counter_ns
 from typing import cast
 
+from cqs.errors import CacheNotAsked
 from cqs.telemetry.metrics.declarations import Metric
 from cqs.telemetry.metrics.histogram import Histogram
 
+TIMED_BY_CALLERS = frozenset(("append", "append_all", "delete", "delete_all", "put", "take", "remove"))
 _Call = Callable[..., Awaitable[object]]
 
 
@@ -25,6 +30,21 @@ class CallTimes:
         self.duration = Histogram.of(metric)
         self.errors = 0
 
+    def count_failure(self, error: BaseException) -> None:
+        """Counts what a call has raised, unless it was cancelled or never reached the cache."""
+        self.errors += isinstance(error, Exception) and not isinstance(error, CacheNotAsked)
+
+    async def measure[T](self, call: Awaitable[T]) -> T:
+        """Awaits a call, and records it."""
+        started_ns = perf_counter_ns()
+        try:
+            answer = await call
+        except Exception as error:
+            self.count_failure(error)
+            raise
+        self.duration.observe(perf_counter_ns() - started_ns)
+        return answer
+
 
 class LayerTimes:
     """Holds the call times of one layer, by the name of the call."""
@@ -32,6 +52,11 @@ class LayerTimes:
     def __init__(self, metric: Metric) -> None:
         self.metric = metric
         self.by_call: dict[str, CallTimes] = {}
+
+    def of(self, call: str) -> CallTimes:
+        """Returns the times of the call of that name. `append_all` counts as `append`."""
+        name = call.removesuffix("_all")
+        return self.by_call.get(name) or self.by_call.setdefault(name, CallTimes(self.metric))
 
 
 def wrapped[T](inner: T, contract: type, around: Callable[[str, _Call], _Call]) -> T:
@@ -52,21 +77,13 @@ def wrapped[T](inner: T, contract: type, around: Callable[[str, _Call], _Call]) 
 def timed[T](inner: T, contract: type, times: LayerTimes) -> T:
     """Returns a proxy of `inner` that records the duration and the failures of its calls. `contract` is the Protocol it
     implements."""
-    return wrapped(inner, contract, lambda name, call: _timed(call, times.by_call, name, times.metric))
 
+    def time_call(name: str, call: _Call) -> _Call:
+        measure = times.of(name).measure
 
-def _timed(call: _Call, by_call: dict[str, CallTimes], name: str, metric: Metric) -> _Call:
-    times = by_call.setdefault(name.removesuffix("_all"), CallTimes(metric))  # `append_all` counts as `append`
-    observe = times.duration.observe
+        async def measured(*args: object, **named: object) -> object:
+            return await measure(call(*args, **named))
 
-    async def measured(*args: object, **named: object) -> object:
-        started_ns = perf_counter_ns()
-        try:
-            answer = await call(*args, **named)
-        except Exception:
-            times.errors += 1
-            raise
-        observe(perf_counter_ns() - started_ns)
-        return answer
+        return call if name in TIMED_BY_CALLERS else measured
 
-    return measured
+    return wrapped(inner, contract, time_call)

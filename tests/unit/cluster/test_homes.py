@@ -10,7 +10,7 @@ import pytest
 from cqs.cache.interface import Residency, State
 from cqs.cluster import homes as homes_module
 from cqs.cluster.homes import AWAY_MS, BELIEVED_MS, CHECK_MS, COVER_MS, GRACE_MS, HOLD_MS, READS_MS, RETURN_MS, Homes
-from cqs.coherence.queues.registry_sync import SYNC_MS
+from cqs.coherence.queues.cluster_registry import SYNC_MS
 from cqs.errors import CacheUnavailable, OutcomeUnknown, QueueDoesNotExist, ServiceUnavailable, StoreUnavailable
 from cqs.model.queue import Queue, QueueName
 from cqs.model.sharding.shard import Shard, shard_of

@@ -4,7 +4,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from cqs.coherence.queues.registry_sync import SYNC_MS
+from cqs.coherence.queues.cluster_registry import SYNC_MS
 from cqs.errors import ServiceUnavailable
 from cqs.service import queues
 from tests.support.cluster import Town

@@ -5,7 +5,7 @@ from unittest import mock
 
 import pytest
 
-from cqs.coherence.queues.registry_sync import SYNC_MS
+from cqs.coherence.queues.cluster_registry import SYNC_MS
 from cqs.coherence.state.dirty_marks import FRESH_S
 from cqs.errors import StoreUnavailable
 from cqs.service.delete import delete

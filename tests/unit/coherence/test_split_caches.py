@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from cqs.cluster.membership import NODE_TTL_MS
-from cqs.coherence.queues.registry_sync import EXPECTED_S
+from cqs.coherence.queues.cluster_registry import EXPECTED_S
 from cqs.errors import OutcomeUnknown, QueueDoesNotExist, ServiceUnavailable, StoreUnavailable
 from cqs.model.message import Attribute
 from cqs.model.queue import QueueName, Redrive

@@ -22,6 +22,7 @@ from tests.unit.service.moves.dead_letters import carry_out, one_pair
 WRITE = re.compile(r"store\)?\.(append|append_all|delete|delete_all|move|save|drop)\b")
 WRITERS = {
     "write_path.append_to_store",
+    "write_path.delete_all",
     "intents.delete",
     "transfer._move_once",
     "queue_update._save",

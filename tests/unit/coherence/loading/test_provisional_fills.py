@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from cqs.cache.interface import Residency
-from cqs.coherence.queues.activity import EMPTY_KEPT_MS
+from cqs.coherence.queues.cluster_activity import EMPTY_KEPT_MS
 from cqs.model.sharding.shard import shard_of
 from cqs.node.statistics import survey
 from cqs.service.queues import purge

@@ -2,7 +2,6 @@
 
 import asyncio
 from contextlib import suppress
-from types import SimpleNamespace
 
 import msgspec
 import pytest
@@ -138,7 +137,9 @@ async def test_message_is_popped_once_whenever_its_shard_is_dropped(name, step, 
 async def test_pop_from_before_a_drop_leaves_the_message_to_the_pop_that_deleted_it(name, is_suspect, monkeypatch):
     town, a, b, queue = await two_nodes(name)
     await a.send(queue, "m")
-    monkeypatch.setattr(a.engine.coherence.suspect, "marks", SimpleNamespace(is_suspect=lambda *_: is_suspect))
+    monkeypatch.setattr(
+        a.engine.coherence.marks, "is_suspect", lambda _, taken_s=None: is_suspect and taken_s is not None
+    )
     earlier = await start_pop(a, queue, town.store, "filter_stored")
     await refill(town, b, queue)
     later = await start_pop(b, queue, town.cache, "remove")
@@ -305,7 +306,7 @@ async def test_move_task_that_begins_lets_a_pop_finish(name, delay_ms):
         if town.clock.now_ms() >= due_ms:
             popped.extend(await finish())
 
-    await sleeping(a.engine, pause, a.engine.coherence.transfer.remove_moved(queue))
+    await sleeping(a.engine, pause, a.engine.coherence.abandoned_moves.remove_moved(queue))
 
     assert popped == ["m"]
 
@@ -325,7 +326,7 @@ async def test_move_task_that_begins_spares_a_pop_of_what_it_saw_under_an_earlie
         popped.extend(await pops.pop()())
 
     monkeypatch.setattr(town.store, "filter_stored", filter_after_a_pop)
-    await sleeping(a.engine, pause, a.engine.coherence.transfer.remove_moved(queue))
+    await sleeping(a.engine, pause, a.engine.coherence.abandoned_moves.remove_moved(queue))
 
     assert popped == ["m"]
 
@@ -343,7 +344,7 @@ async def test_moved_message_stays_hidden_while_a_move_task_waits_for_pops(name,
         town.clock.advance_ms(ms)
         assert (await town.cache.reveal(shard_of(queue), queue.settings.retention_ms, 10)).visible == 0
 
-    await sleeping(a.engine, pause, a.engine.coherence.transfer.remove_moved(queue))
+    await sleeping(a.engine, pause, a.engine.coherence.abandoned_moves.remove_moved(queue))
 
     assert await town.cache.lookup(shard_of(queue), [held.message.address]) == [None]
 

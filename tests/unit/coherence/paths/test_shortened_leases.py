@@ -1,7 +1,5 @@
 """A lease is shortened in the store first, so a receive that checks the cache against the store is not misled."""
 
-from types import SimpleNamespace
-
 import pytest
 from msgspec.structs import replace
 
@@ -23,7 +21,7 @@ async def hold_one(name, monkeypatch, **settings):
     town, a, b, queue = await two_nodes(name, visibility_ms=HOUR_MS, **settings)
     await a.send(queue, "held", group="g" if queue.pool else None)
     (held,) = await a.receive(queue)
-    monkeypatch.setattr(b.engine.coherence.suspect, "marks", SimpleNamespace(is_suspect=lambda *_: True))
+    monkeypatch.setattr(b.engine.coherence.marks, "is_suspect", lambda _, taken_s=None: taken_s is not None)
     return town, a, b, queue, held
 
 

@@ -3,7 +3,7 @@
 import pytest
 
 from cqs.cache.interface import Residency
-from cqs.coherence.queues.activity import RETRY_S
+from cqs.coherence.queues.cluster_activity import RETRY_S
 from cqs.errors import StoreUnavailable
 from cqs.model.queue import Redrive
 from cqs.model.sharding.shard import shard_of

@@ -7,7 +7,7 @@ import pytest
 
 from cqs.cache.interface import Residency
 from cqs.cluster.leadership import LEASE_MS
-from cqs.coherence.queues.registry_sync import LOOKUPS_BURST, SYNC_MS
+from cqs.coherence.queues.cluster_registry import LOOKUPS_BURST, SYNC_MS
 from cqs.errors import (
     CacheUnavailable,
     OutcomeUnknown,

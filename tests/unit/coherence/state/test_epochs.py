@@ -247,7 +247,7 @@ class Stopped:
 
     async def stop(self, queue: Queue, messages: Sequence[Message]) -> None:
         bench, shard = self._bench, shard_of(queue)
-        await bench.cache.put(shard, bench.engine.coherence.entries.build_new(queue, messages))
+        await bench.cache.put(shard, bench.engine.coherence.updates.build_entries(queue, messages))
         bench.engine.coherence.dirty.clean_shard(shard, bench.engine.coherence.dirty.sequence)
         for one in await bench.receive(queue):
             await delete.delete(bench.engine, queue, one.handle)

@@ -1,15 +1,19 @@
 """Histograms, calls, timed layers, depths."""
 
+import ast
 import inspect
 import random
 import re
+from contextlib import suppress
+from dataclasses import replace
+from unittest import mock
 from unittest.mock import MagicMock, call
 
 import pytest
 
 from cqs.cache.interface import Counts, QueueCache
 from cqs.cache.memory.cache import MemoryCache
-from cqs.errors import CacheUnavailable
+from cqs.errors import CacheNotAsked, CacheUnavailable, StoreUnavailable
 from cqs.model.queue import QueueName
 from cqs.model.sharding.shard import Shard
 from cqs.model.topic import CopyOutcome
@@ -21,9 +25,10 @@ from cqs.telemetry.metrics.declarations import ALL, CACHE_SECONDS, Kind
 from cqs.telemetry.metrics.depths import Depth, Depths, age_s
 from cqs.telemetry.metrics.histogram import Histogram
 from cqs.telemetry.metrics.node import PENDING_MAX, NodeMetrics
-from cqs.telemetry.metrics.timed import LayerTimes, timed
+from cqs.telemetry.metrics.timed import TIMED_BY_CALLERS, LayerTimes, timed
 from cqs.testing.clock import ManualClock
-from tests.support.engine import FailingCache
+from tests.support.engine import FailingCache, make_bench
+from tests.unit.sources import sources
 
 
 def depth_of(uid: int, **counts: int) -> Depth:
@@ -104,6 +109,62 @@ async def test_failed_call_is_counted_and_not_timed() -> None:
         await cache.counts(Shard(1))
 
     assert (times.by_call["counts"].errors, times.by_call["counts"].duration.count) == (1, 0)
+
+
+async def test_the_route_of_a_message_times_its_own_calls_once() -> None:
+    bench = await make_bench()
+    metrics = bench.engine.metrics
+    store, cache = timed(bench.store, Store, metrics.store), timed(bench.cache, QueueCache, metrics.cache)
+    bench = replace(bench, engine=replace(bench.engine, store=store, cache=cache))
+    queue = await bench.create("orders")
+
+    await bench.send(queue, "m")
+    (one,) = await bench.receive(queue)
+    await bench.engine.coherence.write_path.delete(queue, [one.message.address])
+
+    calls = [*map(metrics.store.of, ("append", "delete")), *map(metrics.cache.of, ("put", "take", "remove"))]
+    assert [(call.duration.count, call.errors) for call in calls] == [(1, 0)] * 5
+
+
+@pytest.mark.parametrize(
+    ("layer", "name", "error", "errors"),
+    [
+        *(("store", name, StoreUnavailable("away"), 1) for name in ("append", "delete")),
+        *(("cache", name, CacheUnavailable("away"), 1) for name in ("put", "take", "remove")),
+        ("cache", "take", CacheNotAsked("its home is in doubt"), 0),
+    ],
+)
+async def test_the_route_of_a_message_counts_its_failed_calls(layer, name, error, errors) -> None:
+    bench = await make_bench()
+    queue = await bench.create("orders")
+    steps = {"append": bench.send, "put": bench.send, "take": lambda queue, _: bench.receive(queue)}
+    step = steps.get(name, lambda queue, _: bench.engine.coherence.write_path.delete(queue, [1]))
+    await bench.engine.coherence.idle.activate(queue)
+
+    with mock.patch.object(getattr(bench, layer), name, side_effect=error), suppress(StoreUnavailable):
+        await step(queue, "m")
+
+    times = getattr(bench.engine.metrics, layer).of(name)
+    assert (times.duration.count, times.errors) == (0, errors)
+
+
+def test_callers_time_the_calls_that_the_proxy_does_not() -> None:
+    call = re.compile(rf"(store|cache)\.({'|'.join(TIMED_BY_CALLERS)})")
+    untimed = [
+        f"{source.path}: {function.name}"
+        for source in sources("cqs/coherence", "cqs/service", "cqs/node", "cqs/api", "admin")
+        if not source.module.endswith((".sealing", ".home_cache"))
+        for function in source.nodes
+        if isinstance(function, ast.FunctionDef | ast.AsyncFunctionDef)
+        and call.search(source.text)
+        and re.search(
+            rf"\.{call.pattern}\(",
+            text := "\n".join(map(ast.unparse, function.body[bool(ast.get_docstring(function)) :])),
+        )
+        and not re.search(r"measure\(|count_failure\(", text)
+    ]
+
+    assert not untimed
 
 
 async def test_timed_store_passes_on_what_is_no_coroutine() -> None:
