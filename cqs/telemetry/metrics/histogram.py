@@ -46,12 +46,14 @@ class Histogram:
     @property
     def counts(self) -> list[int]:
         """The number of values in each bucket, not cumulated. The last bucket counts everything above the bounds."""
-        self.fold()
+        if self.pending:
+            self.fold()
         return self._counts
 
     @property
     def total(self) -> int:
-        self.fold()
+        if self.pending:
+            self.fold()
         return self._total
 
     @property
@@ -81,8 +83,8 @@ class Histogram:
         """Moves the pending values into the buckets."""
         with _FOLDING:
             if values := sorted(self.pending):
-                del self.pending[: len(values)]
                 self._count_sorted(values)
+                del self.pending[: len(values)]  # Last, so that a reader who finds nothing pending need not wait.
 
     def _count_sorted(self, values: list[int]) -> None:
         bounds, start = self._bounds, 0
