@@ -58,6 +58,7 @@ class Meter:
             (Session, "read", self._read),
             (Session, "pages", self._read_pages),
             (Session, "write", self._write),
+            (Session, "start_write", self._start_write),
             (Session, "decide", self._write),
             (LoopConnection, "push", self._push),
             (LoopConnection, "process_msg", self._take_frame),
@@ -92,9 +93,12 @@ class Meter:
             _STATEMENT.set(name)
 
     async def _write(self, call: _Call, session: Session, writes: Sequence[Any], *rest: Any, **named: Any) -> Any:
+        return await self._start_write(call, session, writes, *rest, **named)
+
+    def _start_write(self, call: _Call, session: Session, writes: Sequence[Any], *rest: Any, **named: Any) -> Any:
         _STATEMENT.set(name := _STATEMENTS[writes[0].statement])
         self._add(session, CASSANDRA, name, rows=len(writes))
-        return await call(session, writes, *rest, **named)
+        return call(session, writes, *rest, **named)
 
     def _push(self, call: _Call, link: LoopConnection, frame: bytes) -> None:
         name = self._streams[link, int.from_bytes(frame[2:4])] = "ping" if frame[4] == _OPTIONS else _STATEMENT.get()

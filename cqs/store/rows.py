@@ -24,6 +24,9 @@ from cqs.util.crc import crc32
 
 COLUMNS = "id, queue, tail, sequence, sent_ms, visible_ms, grp, checksum, meta, body"
 
+TAIL_BITS = ids.PARTITION_BITS + ids.INCARNATION_BITS
+TAIL_MASK = (1 << TAIL_BITS) - 1
+
 Row = tuple[int, int, int, int, int | None, int, str | None, int, bytes | None, bytes]
 
 decode_text = partial(str, encoding="utf-8", errors="replace")
@@ -57,10 +60,8 @@ _decode_meta = msgspec.msgpack.Decoder(_Meta).decode
 def encode(storage_id: int, message: Message, call: Invocation | None = None) -> Row:
     """Returns the message's row, with its checksum, and with `call` as its invocation. Raises UnicodeEncodeError for
     text that is not valid Unicode (a lone surrogate)."""
-    address = message.address
-    key = ids.key_of(address)
-    tail = ids.tail_of(address)
-    sent_ms = None if message.sent_ms == ids.ms_of(address) else message.sent_ms
+    key, tail = message.address >> TAIL_BITS, message.address & TAIL_MASK
+    sent_ms = None if message.sent_ms == key >> ids.COUNTER_BITS else message.sent_ms
     meta: bytes | None = _encode_meta(
         _Meta(
             message.sender_id,
@@ -77,8 +78,7 @@ def encode(storage_id: int, message: Message, call: Invocation | None = None) ->
     )
     if meta == _NO_META:
         meta = None
-    body = message.body.encode()
-    group = message.group
+    body, group = message.body.encode(), message.group
     checksum = _checksum(key, storage_id, tail, message.sequence, sent_ms, message.visible_ms, group, meta, body)
     return (key, storage_id, tail, message.sequence, sent_ms, message.visible_ms, group, checksum, meta, body)
 
@@ -114,13 +114,7 @@ def decode(row: Row) -> Message | None:
 
 
 def describe(
-    key: int,
-    tail: int,
-    sequence: int,
-    sent_ms: int | None,
-    visible_ms: int,
-    group: str | None,
-    *lease: Any,
+    key: int, tail: int, sequence: int, sent_ms: int | None, visible_ms: int, group: str | None, *lease: Any
 ) -> Stored:
     """Builds a `Stored` from a row's columns without the contents, followed by those of its lease. The lease's first
     column is None if there is no lease."""

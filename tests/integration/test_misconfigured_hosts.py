@@ -55,9 +55,11 @@ async def test_the_largest_batches_cause_no_warning(cassandra_ring, keyspace):
             writes = []
             for at in range(count):
                 place, stamp = (size, 0, at, 1), time.time_ns() // 1_000
-                writes.append(cql.Write(cql.INSERT_MESSAGE, (*place, 1, 1, "g", 1, 1, b"", bytes(size), stamp, 60)))
+                writes.append(
+                    cql.Write(cql.INSERT_MESSAGE, (*place, 1, 1, "g", 1, 1, b"", bytes(size), stamp, 60), size)
+                )
                 writes.append(cql.Write(cql.INSERT_CONFIRMATION, (*place, stamp, 60)))
-            await store.partitions.write(Line.SENDS, (size, 0), writes, [size, 0] * count)
+            await store.partitions.write(Line.SENDS, (size, 0), writes)
     finally:
         await store.close()
 

@@ -29,6 +29,7 @@ from cqs.store.cassandra.statements import Kind, Write
 from cqs.store.cassandra.write_batcher import WriteBatcher, together
 from tests.simulation.keyspace import Keyspace
 from tests.simulation.store import CONDITIONAL, READS, STORE, SimulatedStore, StoreLink
+from tests.support.cassandra_driver import start_task
 
 STATEMENT_COST, CONDITIONAL_COST = 0.02, 4.0
 """In requests: each further statement of a batch, and the rounds of Paxos."""
@@ -160,7 +161,7 @@ class ScheduledLink(StoreLink):
     def __init__(self, keyspace: Keyspace, datacenter: str, node: str, server: StoreServer) -> None:
         super().__init__(keyspace, datacenter, node)
         self.session = _Session(self, server, node)
-        self.batcher = WriteBatcher(self._write_batch, self.session.scheduler, asyncio.get_running_loop().time)
+        self.batcher = WriteBatcher(self._start_batch, self.session.scheduler, asyncio.get_running_loop().time)
 
     async def call(self, name: str, args: tuple, work):
         effect = _Effect(name, args, work)
@@ -191,11 +192,11 @@ class ScheduledLink(StoreLink):
         write = Write(_STATEMENTS.get(effect.name, cql.TAKE_CLAIM), (effect,))
         await self.batcher.write(line, partition, [write] * max(1, len(items)))
 
-    async def _write_batch(self, writes: Sequence[Write], since_s: float) -> None:
+    def _start_batch(self, writes: Sequence[Write], since_s: float, done) -> None:
         if writes[0].statement.kind is Kind.DECIDE:
-            await self.session.decide(writes)
+            start_task(self.session.decide(writes), done)
         else:
-            await self.session.write(writes, since_s)
+            self.session.start_write(writes, since_s, done)
 
     async def _read(self, effect: _Effect) -> None:
         """Of a call's requests, the last has the effect. Leases take two more: their minutes, and one of those."""

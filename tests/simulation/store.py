@@ -7,8 +7,6 @@ otherwise a write that is repeated in the other data centres.
 import asyncio
 from functools import partial
 
-from msgspec.structs import replace
-
 from cqs.errors import OutcomeUnknown, StoreUnavailable, after_a_write
 from cqs.model import ids
 from cqs.store.cassandra.dedup.window import APPEND_MS_MAX
@@ -91,9 +89,8 @@ class SimulatedStore:
         self.partition_count = link.replica.partition_count
         self.reads_confirm = not link.keyspace.is_each
         self._is_open = False
-        self._buffers = LeaseBuffers(self._write_leases)
+        self._buffers = LeaseBuffers(self._write_leases, clock)
         self.damage = Damage()
-        self._handed_us = 0
         self._claimed: dict[int, tuple] = {}
         """The queue and time of each new claim whose message is not stored yet."""
         self._waiting = asyncio.Lock()
@@ -219,15 +216,10 @@ class SimulatedStore:
         return await self._call("recheck_leases", (queue, addresses), lambda: [find(one, minutes) for one in addresses])
 
     async def lease(self, queue, leases) -> None:
-        self._buffers.overtake(queue.storage_id, leases)
-        await self._write_leases(queue.storage_id, self._stamp(leases))
+        await self._buffers.write(queue.storage_id, leases)
 
     def lease_soon(self, queue, leases) -> None:
-        self._buffers.add(queue.storage_id, self._stamp(leases))
-
-    def _stamp(self, leases):
-        self._handed_us = max(self._handed_us + 1, self._clock.now_ms() * 1_000)
-        return [replace(one, handed_us=self._handed_us) for one in leases]
+        self._buffers.add(queue.storage_id, leases)
 
     async def _write_leases(self, storage_id: int, leases) -> None:
         await self._call("lease", (leases, storage_id), lambda: self._link.write(Replica.lease, None, leases))

@@ -58,6 +58,19 @@ class _Session(Session):
         return self._nodes.is_half_down
 
 
+def start_task(work, done) -> None:
+    """Runs the work as `Session.start_write` runs a write."""
+    asyncio.ensure_future(work).add_done_callback(lambda task: task.cancelled() or done(task.exception()))
+
+
+async def write_directly(session: Session, writes, since_s=None) -> None:
+    """Awaits `Session.start_write`."""
+    outcome = asyncio.get_running_loop().create_future()
+    session.start_write(writes, since_s or session.scheduler.now_s(), outcome.set_result)
+    if error := await outcome:
+        raise error
+
+
 def session_of(nodes: Nodes) -> Session:
     session = _Session(nodes)
     session._loop = asyncio.get_running_loop()

@@ -50,7 +50,8 @@ class BodyReader:
         self._schedulers = defaultdict[str, Scheduler](lambda: Scheduler(CongestionWindow(WINDOW_MAX), now_s))
         """Bound the bytes in flight, for each of the driver's execution profiles. The rare reads of all replicas wait
         for a node that hangs, and must not hold up the others. They take no turn of the session."""
-        self._estimates: OrderedDict[int, int] = OrderedDict()
+        self.estimates: OrderedDict[int, int] = OrderedDict()
+        """The size that is assumed for the messages of each queue."""
         self._means: dict[int, int] = {}
         """The mean size of the messages in each queue's last answer."""
 
@@ -58,7 +59,7 @@ class BodyReader:
         """Records that messages with a mean of `size` bytes are being stored. That begins or raises the estimate, and
         never lowers it. Bodies are seldom read until the cache is lost, and then many queues would each begin with the
         heaviest queries."""
-        if size > self._estimates.get(storage_id, -1):
+        if size > self.estimates.get(storage_id, -1):
             self._record(storage_id, size, size)
 
     async def read(self, storage_id: int, addresses: Sequence[int], profile: str) -> dict[int, Row]:
@@ -125,7 +126,7 @@ class BodyReader:
         return Line.LARGE if self._means.get(storage_id, 0) > ESTIMATE_MIN else Line.READS
 
     def _get_estimate(self, storage_id: int) -> int:
-        return self._estimates.get(storage_id, QUERY_BYTES_MAX)
+        return self.estimates.get(storage_id, QUERY_BYTES_MAX)
 
     def _weigh_memory(self, storage_id: int, count: int) -> int:
         return math.ceil(min(QUERY_BYTES_MAX, count * self._get_estimate(storage_id)) / UNIT_BYTES)
@@ -143,7 +144,7 @@ class BodyReader:
         turns.close()
 
     def _record(self, storage_id: int, estimate: int, mean: int) -> None:
-        self._estimates[storage_id], self._means[storage_id] = max(ESTIMATE_MIN, estimate), mean
-        self._estimates.move_to_end(storage_id)
-        if len(self._estimates) > QUEUES_MAX:
-            del self._means[self._estimates.popitem(last=False)[0]]
+        self.estimates[storage_id], self._means[storage_id] = max(ESTIMATE_MIN, estimate), mean
+        self.estimates.move_to_end(storage_id)
+        if len(self.estimates) > QUEUES_MAX:
+            del self._means[self.estimates.popitem(last=False)[0]]

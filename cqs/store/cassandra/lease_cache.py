@@ -44,10 +44,9 @@ class LeaseCache:
         self._write_ended = write_ended
         self._minutes: dict[int, dict[int, tuple[int, Lease]]] = {}
         self._minute_of: dict[int, int] = {}
+        self.addresses = self._minute_of.keys()
+        """The messages whose leases are kept."""
         self._settling = asyncio.Lock()
-
-    def __len__(self) -> int:
-        return len(self._minute_of)
 
     def hold(self, storage_id: int, leases: Sequence[Lease]) -> list[Lease]:
         """Keeps unexpired leases, the newest of each message; returns those for which there is no room."""
@@ -71,11 +70,9 @@ class LeaseCache:
 
     def forget(self, addresses: Sequence[int]) -> None:
         """Drops the leases of messages that were deleted, or received again."""
-        if self._minute_of:
-            for address in addresses:
-                minute = self._minute_of.pop(address, None)
-                if minute is not None:
-                    del self._minutes[minute][address]
+        for address in addresses:
+            if (minute := self._minute_of.pop(address, None)) is not None:
+                del self._minutes[minute][address]
 
     def build_loop(self) -> Loop:
         """Returns the loop that settles each minute after its end. A settling in progress outlasts it."""

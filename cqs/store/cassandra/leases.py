@@ -114,12 +114,6 @@ class Leases:
         self._time = time
         self._noted: FIFOCache[tuple[int, int], None] = FIFOCache(MINUTES_NOTED_MAX)
         self._last_minutes: LRUCache[int, list[int]] = LRUCache(QUEUES_MAX)
-        self._handed_us = 0
-
-    def stamped(self, leases: Sequence[Lease]) -> list[Lease]:
-        """Stamps leases with the time they were handed to the store; call it at once."""
-        self._handed_us = max(self._handed_us + 1, self._clock.now_ms() * 1_000)
-        return [replace(one, handed_us=self._handed_us) for one in leases]
 
     async def write(self, storage_id: int, leases: Sequence[Lease]) -> None:
         """Stores current and ended leases, each in its table, and returns once that is durable. Raises StoreUnavailable

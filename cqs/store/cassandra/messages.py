@@ -19,6 +19,7 @@ from cqs.store import rows
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.addresses import (
     INCARNATION_MASK,
+    TTL_S_MAX,
     by_partition,
     join_address,
     remaining_ttl_s,
@@ -42,6 +43,7 @@ effect."""
 DELETE_KEYS_MAX = 10
 """The most messages that one statement deletes. A ring that limits an IN to fewer also refuses the read of a
 receive."""
+_MS_SHIFT = ids.COUNTER_BITS + rows.TAIL_BITS
 _log = structlog.get_logger("cqs.store")
 
 
@@ -60,71 +62,59 @@ class Messages:
         """Stores the messages, and returns once that is durable. `confirmed_s`: how many seconds to keep the proof that
         these were stored; 0 writes none. A message that is stored long after its address was made, as when this process
         was paused, is also recorded as late, so that scans find it."""
-        addresses, began_ms = [message.address for message in messages], self._clock.now_ms()
-        await self._late.announce(storage_id, addresses)
-        now_ms = self._clock.now_ms()
-        writes: dict[int, list[Write]] = {}
-        weights: dict[int, list[int]] = {}
+        if not messages:
+            return
+        began_ms = now_ms = self._clock.now_ms()
+        addresses = [message.address for message in messages]
+        if min(addresses) >> _MS_SHIFT < now_ms - LATE_MS:
+            await self._late.announce(storage_id, addresses)
+            now_ms = self._clock.now_ms()
+        lanes: dict[int, list[Write]] = {}
+        weight = 0
         for message in messages:
-            partition = ids.partition_of(message.address)
-            lane, weight = writes.setdefault(partition, []), weights.setdefault(partition, [])
-            insert, size = _insert(storage_id, partition, message, now_ms)
-            lane.append(insert)
-            weight.append(size)
+            partition = (message.address & rows.TAIL_MASK) >> ids.INCARNATION_BITS
+            lanes.setdefault(partition, []).append(insert := _insert(storage_id, partition, message, now_ms))
+            weight += insert.weight
             if confirmed_s:
-                place = (storage_id, partition, *split_address(message.address))
-                lane.append(Write(cql.INSERT_CONFIRMATION, (*place, write_timestamp(message.address), confirmed_s)))
-                weight.append(0)
-        if messages:
-            self._bodies.expect(storage_id, sum(map(sum, weights.values())) // len(messages))
-        await self._write(Line.CLAIMED if confirmed_s else Line.SENDS, storage_id, writes, weights)
+                lanes[partition].append(_confirm(storage_id, partition, message.address, confirmed_s))
+        if (size := weight // len(messages)) > self._bodies.estimates.get(storage_id, -1):
+            self._bodies.expect(storage_id, size)
+        await self._write(Line.CLAIMED if confirmed_s else Line.SENDS, storage_id, lanes)
         if self._clock.now_ms() - began_ms > LATE_MS_MAX - LATE_MS:
             with after_a_write("The messages were stored late, and that could not be noted."):
                 await self._late.announce(storage_id, addresses)
 
-    async def delete(self, storage_id: int, addresses: Sequence[int], *, is_rollback: bool = False) -> None:
-        """Deletes the messages, and returns once that is durable. `is_rollback`: as if they had never been stored, even
-        if they arrive later."""
+    def delete(self, storage_id: int, addresses: Sequence[int], *, is_rollback: bool = False) -> Awaitable[None]:
+        """Deletes the messages. The result is ready once that is durable. `is_rollback`: as if they had never been
+        stored, even if they arrive later."""
         stamp_min = (self._clock.now_ms() - DELETE_AGE_MS_MAX) * 1_000
         by_tail: dict[int, list[int]] = {}
         for address in addresses:
-            by_tail.setdefault(ids.tail_of(address), []).append(address)
-        writes: dict[int, list[Write]] = {}
-        weights: dict[int, list[int]] = {}
-        for alike in by_tail.values():
-            partition, incarnation = ids.partition_of(alike[0]), alike[0] & INCARNATION_MASK
-            stamp = max(write_timestamp(max(alike)) + 1, stamp_min)
-            lane, weight = writes.setdefault(partition, []), weights.setdefault(partition, [])
-            for ats in cql.split_keys(list(map(ids.key_of, alike)), DELETE_KEYS_MAX):
-                lane.append(Write(cql.DELETE_MESSAGE, (stamp, storage_id, partition, ats, incarnation)))
-                weight.append(STATEMENT_WEIGHT * (len(ats) - 1))
+            by_tail.setdefault(address & rows.TAIL_MASK, []).append(address >> rows.TAIL_BITS)
+        lanes: dict[int, list[Write]] = {}
+        for tail, alike in by_tail.items():
+            partition, incarnation = tail >> ids.INCARNATION_BITS, tail & INCARNATION_MASK
+            stamp = max((max(alike) >> ids.COUNTER_BITS) * 1_000 + 1, stamp_min)
+            lane = lanes.setdefault(partition, [])
+            for start in range(0, len(alike), DELETE_KEYS_MAX):
+                ats = alike[start : start + DELETE_KEYS_MAX]
+                values = (stamp, storage_id, partition, ats, incarnation)
+                lane.append(Write(cql.DELETE_MESSAGE, values, STATEMENT_WEIGHT * (len(ats) - 1)))
                 for at in ats if is_rollback else ():
                     lane.append(Write(cql.DELETE_CONFIRMATION, (stamp, storage_id, partition, at, incarnation)))
-                    weight.append(0)
-        await self._write(Line.DELETES, storage_id, writes, weights)
+        return self._write(Line.DELETES, storage_id, lanes)
 
     async def confirm(self, storage_id: int, addresses: Sequence[int], kept_s: int) -> None:
         """Durably records that the messages were stored. It has no effect on one that was deleted as a rollback."""
-        writes = {
-            partition: [
-                Write(
-                    cql.INSERT_CONFIRMATION,
-                    (storage_id, partition, *split_address(address), write_timestamp(address), kept_s),
-                )
-                for address in some
-            ]
+        lanes = {
+            partition: [_confirm(storage_id, partition, address, kept_s) for address in some]
             for partition, some in by_partition(addresses).items()
         }
-        await self._write(Line.CLAIMED, storage_id, writes, {})
+        await self._write(Line.CLAIMED, storage_id, lanes)
 
-    def _write(
-        self, line: Line, storage_id: int, writes: dict[int, list[Write]], weights: dict[int, list[int]]
-    ) -> Awaitable[None]:
-        write = self._partitions.write
-        lanes = [
-            write(line, (storage_id, partition), lane, weights.get(partition, ())) for partition, lane in writes.items()
-        ]
-        return lanes[0] if len(lanes) == 1 else together(lanes)
+    def _write(self, line: Line, storage_id: int, lanes: dict[int, list[Write]]) -> Awaitable[None]:
+        writes = [self._partitions.write(line, (storage_id, partition), lane) for partition, lane in lanes.items()]
+        return writes[0] if len(writes) == 1 else together(writes)
 
     async def read(self, storage_id: int, addresses: Sequence[int], profile: str = PLAIN) -> list[Message]:
         """Returns the messages that exist, in the requested order."""
@@ -180,15 +170,15 @@ def to_stored(address: int, columns: Row) -> Stored:
     return Stored(address, sent_ms, visible_ms or 0, group, sequence or 0, None)
 
 
-def _insert(storage_id: int, partition: int, message: Message, now_ms: int) -> tuple[Write, int]:
-    """Returns the message's insert, and the bytes of its contents."""
+def _insert(storage_id: int, partition: int, message: Message, now_ms: int) -> Write:
+    """Returns the message's insert, which weighs as much as its contents."""
     try:
         # A node of any version may store a FIFO or keyed message again, and must write the same bytes.
         call = None if message.sequence and unpack_digest(message.sequence) else message.invocation
         at, _, _, sequence, sent_ms, visible_ms, group, checksum, meta, body = rows.encode(storage_id, message, call)
     except UnicodeEncodeError as error:
         raise StoreUnavailable(f"A text is not valid Unicode: {error.reason}. Nothing was written.") from error
-    address = message.address
+    address, made_ms = message.address, at >> ids.COUNTER_BITS
     values = (
         storage_id,
         partition,
@@ -201,10 +191,15 @@ def _insert(storage_id: int, partition: int, message: Message, now_ms: int) -> t
         checksum,
         UNSET if meta is None else meta,
         body,
-        write_timestamp(address),
-        remaining_ttl_s(address, now_ms),
+        made_ms * 1_000,
+        TTL_S_MAX if now_ms - made_ms < 1_000 else remaining_ttl_s(address, now_ms),
     )
-    return Write(cql.INSERT_MESSAGE, values), len(body) + len(meta or b"")
+    return Write(cql.INSERT_MESSAGE, values, len(body) + len(meta or b""))
+
+
+def _confirm(storage_id: int, partition: int, address: int, kept_s: int) -> Write:
+    values = (storage_id, partition, *split_address(address), write_timestamp(address), kept_s)
+    return Write(cql.INSERT_CONFIRMATION, values)
 
 
 def _decode(storage_id: int, address: int, columns: Row, damage: Damage) -> Message | None:

@@ -195,12 +195,11 @@ class Scanner:
                     oldest = page[0].address
         return oldest
 
-    def count_deleted(self, queue: Queue, addresses: Sequence[int]) -> None:
-        """Records a sample of the tombstones, and now and then advances the gaps; both in the background."""
-        storage_id, tombstones = queue.storage_id, self.reader.tombstones
-        if not (sample := choose_sample(addresses, tombstones.one_in)):
-            return
-        self.chores.start(tombstones.record(storage_id, sample), "low_water_mark_not_saved")
+    def record_deleted(self, queue: Queue, sample: Sequence[int]) -> None:
+        """Records what `choose_sample` chose of deleted messages, and now and then advances the gaps; both in the
+        background."""
+        storage_id = queue.storage_id
+        self.chores.start(self.reader.tombstones.record(storage_id, sample), "low_water_mark_not_saved")
         is_free = len(self._advancing) < ADVANCES_AT_ONCE and storage_id not in self._advancing
         if is_free and storage_id not in self._advanced and choose_sample(sample, ADVANCE_AFTER * self.partition_count):
             self._advancing.add(storage_id)

@@ -308,7 +308,7 @@ KEEP_META = _decide("INSERT INTO meta (name, value) VALUES (?, ?) IF NOT EXISTS"
 MESSAGES = frozenset([INSERT_MESSAGE, DELETE_MESSAGE, DROP_MESSAGES])
 """The writes of sends, deletes and purges, which may have to reach every data centre."""
 FREQUENT = (INSERT_MESSAGE, DELETE_MESSAGE, INSERT_CONFIRMATION, INSERT_LEASE, INSERT_RECEIVE)
-"""The writes that are made for each message or each receive."""
+"""The writes that are made for each message or each receive. Each has a timestamp among its values."""
 VITAL = frozenset(
     [READ_NOW, BEAT, READ_NODES, TAKE_LEAD, RENEW_LEAD, NEWS_STAMPS, READ_NEWS, ANNOUNCE, MARK_DIRTY, READ_DIRTY, CLEAN]
 ) | {READ_META, READ_LEAD, SAVE_DIGEST, READ_DIGEST}
@@ -388,10 +388,11 @@ def count_bytes(values: Iterable[object]) -> int:
 
 
 class Write(msgspec.Struct, frozen=True, gc=False):
-    """Holds a statement and its values."""
+    """Holds a statement and its values. `weight` is roughly how many bytes it has beyond the usual."""
 
     statement: Statement
     values: Sequence[object]
+    weight: int = 0
 
 
 class Decision(NamedTuple):

@@ -12,8 +12,8 @@ from contextlib import suppress
 from cqs.errors import StoreBehind, StoreUnavailable, after_a_write
 from cqs.model import ids
 from cqs.model.message import Message
-from cqs.model.queue import Queue, QueueName
-from cqs.model.topic import Topic, TopicName
+from cqs.model.queue import Queue
+from cqs.model.topic import Topic
 from cqs.store.cassandra import schema
 from cqs.store.cassandra.addresses import at_of_ms
 from cqs.store.cassandra.catalog import Catalog, MoveTasks
@@ -35,11 +35,11 @@ from cqs.store.cassandra.options import Options
 from cqs.store.cassandra.rescans import Rescans
 from cqs.store.cassandra.scan import Scanner
 from cqs.store.cassandra.stored_gaps import OF_ALL_SCANS, OF_DEEP_SCANS, StoredGaps
-from cqs.store.cassandra.tombstones import Tombstones
+from cqs.store.cassandra.tombstones import Tombstones, choose_sample
 from cqs.store.cassandra.topics import Topics
 from cqs.store.cassandra.write_batcher import WriteBatcher
 from cqs.store.group_commit import CLOSED
-from cqs.store.interface import Claim, ClockState, Lease, Move, MoveTask, Stored, Wanted, check_target
+from cqs.store.interface import Claim, ClockState, Lease, Move, Stored, Wanted, check_target
 from cqs.util.clock import Clock
 
 _IN_PART = "The first step of this write was done, but the rest was not confirmed."
@@ -54,7 +54,7 @@ class CassandraStore:
         self._is_open = False
         self._secret = b""
         self.session = Session(options)
-        self.partitions = WriteBatcher(self.session.write, self.session.scheduler)
+        self.partitions = WriteBatcher(self.session.start_write, self.session.scheduler)
         time = EarlierClock(self.session, clock)
         self.chores = Chores()
         late = LateArrivals(self.session, clock, time, self.chores)
@@ -62,7 +62,8 @@ class CassandraStore:
         self.damage = self.messages.damage
         self.rescans = Rescans(clock)
         self.tombstones = Tombstones(self.session, clock, options)
-        count = options.partition_count
+        self.partition_count = count = options.partition_count
+        self.reads_confirm = not options.is_each
         known = KnownGaps(StoredGaps(self.session, count, OF_ALL_SCANS), clock, time)
         deep = DeepScans(StoredGaps(self.session, count, OF_DEEP_SCANS), time, self.tombstones, self.rescans)
         reader = Reader(self.session, self.tombstones, clock)
@@ -70,30 +71,25 @@ class CassandraStore:
         self.lease_rows = Leases(self.session, self.partitions, clock, time)
         self.keeper = LeaseCache(clock, self.messages.existing, self.lease_rows.write_ended)
         """Keeps this process's leases until they expire, to preserve their receive counts."""
-        self._soon = LeaseBuffers(self._write_leases)
+        self._soon = LeaseBuffers(self._write_leases, clock)
         self.takeovers = InDoubtResolver(self.session, self.messages, clock)
         """Decides whether a FIFO message of unknown outcome counts as stored."""
         self._claims = Claims(self.session, self.takeovers, clock)
-        self._catalog = Catalog(self.session, clock)
-        self._tasks = MoveTasks(self.session)
-        self._topics = Topics(self.session, options)
-        self._garbage = GarbageCollector(self.session, self.messages, clock, options.partition_count)
+        self._catalog = catalog = Catalog(self.session, clock)
+        self.queues, self.list_names, self.find = catalog.queues, catalog.list_names, catalog.find
+        self.create, self.dropped_ms = catalog.create, catalog.dropped_ms
+        self.read_checkpoint, self.replace_checkpoint = catalog.read_checkpoint, catalog.replace_checkpoint
+        tasks = MoveTasks(self.session)
+        self.move_tasks, self.save_move_task = tasks.all, tasks.save
+        self._topics = topics = Topics(self.session, options)
+        self.list_topics, self.read_topic, self.read_topic_version = topics.list_all, topics.read, topics.read_version
+        self.keep_signing_key, self.replace_signing_key = topics.keep_signing_key, topics.replace_signing_key
+        self._garbage = GarbageCollector(self.session, self.messages, clock, count)
         self._lease_cache_task: asyncio.Task[None] | None = None
 
     datacenters: Sequence[str] = ()
     """The data centres with replicas, once the store is open."""
-
-    @property
-    def partition_count(self) -> int:
-        return self._options.partition_count
-
-    @property
-    def recent_sends(self) -> None:
-        return None
-
-    @property
-    def reads_confirm(self) -> bool:
-        return not self._options.is_each
+    recent_sends = None
 
     async def open(self) -> None:
         await self.session.connect()
@@ -141,7 +137,8 @@ class CassandraStore:
         return ids.pack(at_of_ms(self._clock.now_ms() + 1), 0) - 1
 
     async def append(self, queue: Queue, messages: Sequence[Message]) -> None:
-        self._check_open()
+        if not self._is_open:
+            raise StoreUnavailable(CLOSED)
         if not queue.settings.is_fifo:
             await self.messages.append(queue.storage_id, messages)
             return
@@ -187,10 +184,14 @@ class CassandraStore:
         await self._claims.release(addresses)
 
     async def delete(self, queue: Queue, addresses: Sequence[int]) -> None:
-        self._check_open()
-        self._forget_leases(queue, addresses)
+        if not self._is_open:
+            raise StoreUnavailable(CLOSED)
+        self._soon.discard(queue.storage_id, addresses)
+        if not self.keeper.addresses.isdisjoint(addresses):
+            self.keeper.forget(addresses)
         await self.messages.delete(queue.storage_id, addresses)
-        self.scanner.count_deleted(queue, addresses)
+        if sample := choose_sample(addresses, self.tombstones.one_in):
+            self.scanner.record_deleted(queue, sample)
 
     async def append_all(self, parts: Sequence[tuple[Queue, Sequence[Message]]]) -> None:
         (part,) = parts
@@ -265,12 +266,11 @@ class CassandraStore:
 
     async def lease(self, queue: Queue, leases: Sequence[Lease]) -> None:
         self._check_open()
-        self._soon.overtake(queue.storage_id, leases)
-        await self._write_leases(queue.storage_id, self.lease_rows.stamped(leases))
+        await self._soon.write(queue.storage_id, leases)
 
     def lease_soon(self, queue: Queue, leases: Sequence[Lease]) -> None:
         if self._is_open:
-            self._soon.add(queue.storage_id, self.lease_rows.stamped(leases))
+            self._soon.add(queue.storage_id, leases)
 
     def take_lease_failures(self) -> int:
         """Returns how many leases of `lease_soon` could not be written since the last call."""
@@ -283,10 +283,6 @@ class CassandraStore:
         if left_over:
             await self.lease_rows.write_ended(storage_id, left_over)
 
-    def _forget_leases(self, queue: Queue, addresses: Sequence[int]) -> None:
-        self._soon.discard(queue.storage_id, addresses)
-        self.keeper.forget(addresses)
-
     async def leases(self, queue: Queue, addresses: Sequence[int]) -> list[Lease | None]:
         self._check_open()
         known = await self.lease_rows.find(queue, addresses)
@@ -296,22 +292,6 @@ class CassandraStore:
     async def secret(self) -> bytes:
         self._check_open()
         return self._secret
-
-    async def queues(self) -> list[Queue]:
-        self._check_open()
-        return await self._catalog.queues()
-
-    async def list_names(self) -> list[QueueName]:
-        self._check_open()
-        return await self._catalog.list_names()
-
-    async def find(self, key: QueueName) -> Queue | None:
-        self._check_open()
-        return await self._catalog.find(key)
-
-    async def create(self, queue: Queue) -> Queue:
-        self._check_open()
-        return await self._catalog.create(queue)
 
     async def save(self, queue: Queue) -> bool:
         self._check_open()
@@ -328,52 +308,12 @@ class CassandraStore:
             await self._garbage.sweep(shard.storage_id, is_queue_gone=True)
         return dropped is not None
 
-    async def dropped_ms(self, key: QueueName) -> int:
-        self._check_open()
-        return await self._catalog.dropped_ms(key)
-
-    async def move_tasks(self) -> list[MoveTask]:
-        self._check_open()
-        return await self._tasks.all()
-
-    async def save_move_task(self, task: MoveTask) -> None:
-        self._check_open()
-        await self._tasks.save(task)
-
-    async def read_checkpoint(self, name: str) -> str:
-        self._check_open()
-        return await self._catalog.read_checkpoint(name)
-
-    async def replace_checkpoint(self, name: str, old: str, new: str) -> bool:
-        self._check_open()
-        return await self._catalog.replace_checkpoint(name, old, new)
-
-    async def list_topics(self) -> list[Topic]:
-        self._check_open()
-        return await self._topics.list_all()
-
-    async def read_topic(self, key: TopicName) -> Topic | None:
-        self._check_open()
-        return await self._topics.read(key)
-
-    async def read_topic_version(self, key: TopicName) -> int:
-        self._check_open()
-        return await self._topics.read_version(key)
-
     async def replace_topic(self, old: Topic | None, new: Topic | None) -> bool:
         self._check_open()
         is_replaced = await self._topics.replace(old, new)
         if is_replaced and new is None and old is not None and old.is_fifo:
             await self._garbage.sweep(old.storage_id, is_queue_gone=True)  # Its last sequence has no TTL.
         return is_replaced
-
-    async def keep_signing_key(self, offered: str) -> str:
-        self._check_open()
-        return await self._topics.keep_signing_key(offered)
-
-    async def replace_signing_key(self, old: str, new: str) -> bool:
-        self._check_open()
-        return await self._topics.replace_signing_key(old, new)
 
     async def swept(self) -> None:
         """Returns when no background work is left."""

@@ -29,6 +29,7 @@ from cqs.store.cassandra.tombstones import Tombstones
 from cqs.store.cassandra.write_batcher import WriteBatcher
 from cqs.testing.clock import ManualClock
 from tests.contract.store.home import Maker, addresses_of
+from tests.support.cassandra_driver import start_task
 
 TOMBSTONES = 5_000
 """More than twice the tombstone failure threshold of the test's node."""
@@ -89,15 +90,18 @@ class Cassandra:
     async def all(self, statement: Statement, values: Sequence[Any] = ()) -> list[tuple[Any, ...]]:
         return self.late if statement is cql.READ_LATE else []
 
-    async def write(self, writes: Sequence[Any], since_s: float = 0.0) -> None:
+    async def write(self, writes: Sequence[Any]) -> None:
         self.asked.update(write.statement for write in writes)
+
+    def start_write(self, writes, since_s, done) -> None:
+        start_task(self.write(writes), done)
 
 
 def make_scanner(cassandra: Cassandra, clock: ManualClock) -> Scanner:
     session = cast(Session, cassandra)
     time, tombstones = EarlierClock(session, clock), Tombstones(session, clock, Options())
     late = LateArrivals(session, clock, time, chores := Chores())
-    messages = Messages(session, WriteBatcher(session.write, session.scheduler), late, clock)
+    messages = Messages(session, WriteBatcher(session.start_write, session.scheduler), late, clock)
     known = KnownGaps(StoredGaps(session, PARTITIONS, OF_ALL_SCANS), clock, time)
     deep = DeepScans(StoredGaps(session, PARTITIONS, OF_DEEP_SCANS), time, tombstones, Rescans(clock))
     return Scanner(Reader(session, tombstones, clock), messages, late, known, deep, chores, PARTITIONS)

@@ -13,6 +13,7 @@ from functools import partial
 from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.store.cassandra.driver.scheduler import Scheduler
 from cqs.store.cassandra.driver.session import Session
+from tests.support.cassandra_driver import start_task
 
 _TURNS = 30
 """Of the event loop: enough for a store to get from an answer to its next statement."""
@@ -41,8 +42,11 @@ class ScheduledSession:
     async def all(self, *arguments):
         return await self.statements.submit(self, partial(self.statements.real.all, *arguments), is_write=False)
 
-    async def write(self, writes, since_s=None):
+    async def write(self, writes):
         await self.statements.submit(self, partial(self.statements.real.write, writes), is_write=True)
+
+    def start_write(self, writes, since_s, done):
+        start_task(self.write(writes), done)
 
     async def decide(self, writes):
         return await self.statements.submit(self, partial(self.statements.real.decide, writes), is_write=True)

@@ -9,6 +9,7 @@ import re
 from bisect import bisect_left
 from collections.abc import Iterator
 from dataclasses import replace
+from itertools import product
 
 import pytest
 from msgspec import structs
@@ -22,6 +23,7 @@ from cqs.store.cassandra.addresses import at_of_ms
 from cqs.store.cassandra.late_arrivals import LATE_KEPT_MS
 from cqs.store.cassandra.messages import _insert
 from cqs.store.cassandra.revisits import FULL_MINUTES
+from cqs.store.cassandra.tombstones import choose_sample
 from cqs.store.interface import StoreHost, StoreReport
 from cqs.store.repair_status import RepairStatus
 from cqs.testing.clock import ManualClock
@@ -61,7 +63,7 @@ class Traffic:
         return left
 
     async def write_unannounced(self, message: Message) -> None:
-        insert, _ = _insert(self._queue.storage_id, 0, message, self._clock.now_ms())
+        insert = _insert(self._queue.storage_id, 0, message, self._clock.now_ms())
         await self._store.session.write([insert])
 
     def watch(self, node: CassandraStore) -> CassandraStore:
@@ -344,9 +346,9 @@ class TestAge(OnCassandra):
         in_each_row = [ids.pack(at_of_ms(clock.now_ms()), row << ids.INCARNATION_BITS) for row in range(100)]
         clock.advance_ms(2 * MINUTE_MS)
         for _ in range(100):
-            node.scanner.count_deleted(queue, [make.address() for _ in range(400)])
-            for one in quiet:
-                node.scanner.count_deleted(one, in_each_row)
+            for one, addresses in [(queue, [make.address() for _ in range(400)]), *product(quiet, [in_each_row])]:
+                if sample := choose_sample(addresses, node.tombstones.one_in):
+                    node.scanner.record_deleted(one, sample)
             await node.swept()
         await node.close()
 
@@ -431,7 +433,7 @@ class TestAge(OnCassandra):
         clock.advance_ms(3 * 1_440 * MINUTE_MS)
         await store.delete(queue, [message.address])
 
-        insert, _ = _insert(queue.storage_id, 0, message, clock.now_ms())
+        insert = _insert(queue.storage_id, 0, message, clock.now_ms())
         *columns, _, ttl_s = insert.values
         values = (*columns, (clock.now_ms() - MINUTE_MS) * 1_000, ttl_s)
         await store.session.write([cql.Write(insert.statement, values)])

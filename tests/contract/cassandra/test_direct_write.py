@@ -1,7 +1,7 @@
 """The first attempt of a write: what counts as written, and what the driver is left to do."""
 
 import asyncio
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable
 from types import SimpleNamespace
 from typing import Any, cast
 
@@ -19,10 +19,10 @@ from cassandra.protocol import (
 
 from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.model.queue import Queue
-from cqs.store.cassandra import CassandraStore
+from cqs.store.cassandra import CassandraStore, Options
 from cqs.store.cassandra import statements as cql
-from cqs.store.cassandra.driver.direct_write import BYTES_MAX, Attempt, DirectWriter, classify_response
-from cqs.store.cassandra.driver.hedging import HEDGE_S
+from cqs.store.cassandra.driver.direct_write import BYTES_MAX, Attempt, DirectWriter, PendingWrite, classify_failure
+from cqs.store.cassandra.driver.hedging import HEDGE_S, MARGIN, SAMPLES, Hedging
 from cqs.store.cassandra.driver.reactor import build_connection_class
 from cqs.store.cassandra.driver.refusals import Refusals
 from cqs.store.cassandra.driver.session import Session
@@ -30,9 +30,8 @@ from cqs.store.cassandra.driver.streams import SMALL_REQUEST_BYTES, UNANSWERED_B
 from cqs.store.cassandra.statements import Write
 from tests.contract.cassandra.home import SECONDS_MAX, OnCassandra
 from tests.contract.store.home import Maker, held, lease_of
-from tests.support.cassandra_driver import NO_ANSWER, REQUEST_S, Nodes, session_of
+from tests.support.cassandra_driver import NO_ANSWER, REQUEST_S, Nodes, session_of, write_directly
 from tests.support.needs import needs
-from tests.support.waiting import yield_a_while
 
 QUORUM = {"consistency": ConsistencyLevel.LOCAL_QUORUM}
 WRITES = [Write(cql.DELETE_MESSAGE, (1, 2))]
@@ -51,7 +50,7 @@ WRITES = [Write(cql.DELETE_MESSAGE, (1, 2))]
     ids=lambda value: type(value).__name__,
 )
 def test_only_a_refusal_proves_that_nothing_was_written(answer: object, expected: Attempt) -> None:
-    assert classify_response(answer) is expected
+    assert classify_failure(answer) is expected
 
 
 class Replica:
@@ -76,33 +75,40 @@ class Replica:
         self.answers.append(answer)
 
 
-def direct_writer_of(*replicas: Replica, suspects: Iterable[Replica] = ()) -> DirectWriter:
+def direct_writer_of(*replicas: Replica, suspects: Iterable[Replica] = (), request_ms: int = 6) -> DirectWriter:
     column = SimpleNamespace(type=LongType)
     prepared = SimpleNamespace(query_id=b"id", column_metadata=[column] * 2, routing_key_indexes=[0, 1])
     cluster = SimpleNamespace(
         metadata=SimpleNamespace(get_replicas=lambda *_: replicas, all_hosts=lambda: replicas),
         profile_manager=SimpleNamespace(profiles={"": SimpleNamespace(consistency_level=1)}),
-        timestamp_generator=lambda: 1,
     )
     session = SimpleNamespace(cluster=cluster, _pools={one: one for one in replicas if one.is_up})
     reactor = build_connection_class(asyncio.get_running_loop())
     known = dict.fromkeys(cql.FREQUENT, prepared)
-    return DirectWriter(session, reactor, known, "cqs", "dc1", set(suspects), set(), Refusals(lambda: 0.0))
+    options = Options(datacenter="dc1", request_ms=request_ms)
+    return DirectWriter(session, reactor, known, options, set(suspects), set(), Refusals(lambda: 0.0), Hedging())
+
+
+def attempt(writer: DirectWriter, waited_s: float = 0.0) -> asyncio.Future[Attempt]:
+    outcome: asyncio.Future[Attempt] = asyncio.get_running_loop().create_future()
+    if not writer.send(PendingWrite(WRITES, "", waited_s, 0.0), outcome.set_result):
+        outcome.set_result(Attempt.UNSENT)
+    return outcome
 
 
 async def test_a_live_replica_of_this_data_centre_is_asked() -> None:
     replicas = [Replica(), Replica(), Replica(is_up=False), Replica(is_shutdown=True), Replica("dc2")]
 
-    await direct_writer_of(*replicas).write(WRITES, "", 0, 0)
+    await attempt(direct_writer_of(*replicas))
 
     assert [len(one.answers) for one in replicas] == [0, 1, 0, 0, 0]
-    assert await direct_writer_of(*replicas[2:]).write(WRITES, "", 0, 0) == (Attempt.UNSENT, None)
+    assert await attempt(direct_writer_of(*replicas[2:])) is Attempt.UNSENT
 
 
 async def test_a_replica_that_is_suspected_to_hang_is_not_asked() -> None:
     replicas = [Replica(), Replica(), Replica()]
 
-    await direct_writer_of(*replicas, suspects=replicas[2:]).write(WRITES, "", 0, 0)
+    await attempt(direct_writer_of(*replicas, suspects=replicas[2:]))
 
     assert [len(one.answers) for one in replicas] == [0, 1, 0]
 
@@ -113,29 +119,49 @@ async def test_the_replica_with_the_fewest_unanswered_requests_is_asked() -> Non
     writer = direct_writer_of(*replicas)
 
     for _ in range(6):
-        await writer.write(WRITES, "", 0, 0)
+        await attempt(writer)
 
     assert [len(one.answers) for one in replicas] == [2, 4, 0]
 
 
 @pytest.mark.parametrize(("others", "is_given_up"), [([], False), ([True], True), ([False], True)])
 async def test_only_the_one_host_of_a_ring_gets_more_time_than_the_hedge(others: list[bool], is_given_up: bool) -> None:
-    writer = direct_writer_of(*[Replica(is_up=is_up) for is_up in others], replica := Replica())
+    writer = direct_writer_of(*[Replica(is_up=is_up) for is_up in others], replica := Replica(), request_ms=60_000)
+    writer._hedge_s = 0.001
 
-    attempt = asyncio.create_task(writer.write(WRITES, "", 0, SECONDS_MAX))
-    await yield_a_while()
+    outcome = attempt(writer)
+    await asyncio.sleep(0.02)
 
-    assert attempt.done() is is_given_up
+    assert outcome.done() is is_given_up
     replica.answers[0](ConnectionShutdown("closed"))
-    await attempt
+    assert await outcome is Attempt.SENT
+
+
+@pytest.mark.parametrize("factor", [1, 3])
+async def test_each_attempt_gets_the_whole_delay_of_a_hedge(factor: int) -> None:
+    writer, loop = direct_writer_of(Replica(), Replica(), request_ms=120), asyncio.get_running_loop()
+    writer._hedging.latencies_s.extend([factor * HEDGE_S / MARGIN] * SAMPLES)
+
+    async def measure(after_s: float) -> float:
+        await asyncio.sleep(after_s)
+        began_s = loop.time()
+        assert await attempt(writer) is Attempt.SENT
+        return loop.time() - began_s
+
+    assert min(await asyncio.gather(*map(measure, (0, 0.01, 0.015)))) >= factor * 0.02 - 0.001
+
+
+@pytest.mark.parametrize(("is_up", "expected"), [(False, Attempt.UNSENT), (True, Attempt.SENT)])
+async def test_a_write_that_has_waited_makes_no_attempt_while_half_of_the_nodes_are_down(is_up, expected) -> None:
+    assert await attempt(direct_writer_of(Replica(), Replica(is_up=is_up)), HEDGE_S / 2) is expected
 
 
 async def test_an_attempt_that_was_given_up_holds_its_stream_until_the_answer_comes() -> None:
     replica = Replica()
     writer = direct_writer_of(replica)
 
-    assert await writer.write(WRITES, "", 0, 0) == (Attempt.SENT, replica)
-    assert (replica.in_flight, writer.waiting) == (1, 0)
+    assert await attempt(writer) is Attempt.SENT
+    assert (replica.in_flight, writer.attempts) == (1, {})
 
     await asyncio.to_thread(replica.answers[0], ConnectionShutdown("closed"))
     assert replica.in_flight == 0
@@ -144,12 +170,14 @@ async def test_an_attempt_that_was_given_up_holds_its_stream_until_the_answer_co
 def with_direct_writer(nodes: Nodes, first: Callable[[], object]) -> Session:
     """Its direct attempts call `first`, and end without an answer."""
 
-    async def write(*_: object) -> tuple[Attempt, str]:
+    def send(write: PendingWrite, ended: Callable[[Attempt], None]) -> bool:
         first()
-        return Attempt.SENT, "asked"
+        write.host = "asked"
+        asyncio.get_running_loop().call_soon(ended, Attempt.SENT)
+        return True
 
     session = session_of(nodes)
-    session._direct_writer = cast(DirectWriter, SimpleNamespace(write=write, waiting=0))
+    session._direct_writer = cast(DirectWriter, SimpleNamespace(send=send, attempts={}))
     return session
 
 
@@ -158,9 +186,9 @@ async def test_the_time_of_the_direct_attempt_is_taken_from_the_drivers_first() 
     session = with_direct_writer(nodes, lambda: setattr(nodes, "now_s", nodes.now_s + HEDGE_S))
 
     with pytest.raises(OutcomeUnknown):
-        await session.write(WRITES)
+        await write_directly(session, WRITES)
 
-    assert [timeout for _, timeout in nodes.asked] == [REQUEST_S - HEDGE_S, REQUEST_S]
+    assert [timeout for query, timeout in nodes.asked if query != cql.PROBE.cql] == [REQUEST_S - HEDGE_S, REQUEST_S]
     await session.close()
 
 
@@ -169,33 +197,25 @@ async def test_a_direct_attempt_that_had_a_whole_timeout_is_repeated_only_once()
     session = with_direct_writer(nodes, lambda: setattr(nodes, "now_s", nodes.now_s + REQUEST_S))
 
     with pytest.raises(OutcomeUnknown):
-        await session.write(WRITES)
+        await write_directly(session, WRITES)
 
-    assert [timeout for _, timeout in nodes.asked] == [REQUEST_S]
+    assert [timeout for query, timeout in nodes.asked if query != cql.PROBE.cql] == [REQUEST_S]
     await session.close()
 
 
 async def test_the_driver_is_told_which_host_the_direct_attempt_has_asked() -> None:
     nodes = Nodes((0.1, []))
 
-    await with_direct_writer(nodes, lambda: None).write(WRITES)
+    await write_directly(with_direct_writer(nodes, lambda: None), WRITES)
 
     assert [query.tried_host for query, _ in nodes.asked] == ["asked"]
-
-
-async def test_a_write_that_has_waited_makes_no_direct_attempt_while_half_of_the_nodes_are_down() -> None:
-    nodes = Nodes((0.1, []))
-
-    await with_direct_writer(nodes, pytest.fail).write(WRITES, nodes.now_s - HEDGE_S / 2)
-
-    assert len(nodes.asked) == 1
 
 
 async def test_a_write_that_was_sent_when_the_session_closed_may_have_happened() -> None:
     session = with_direct_writer(Nodes((0.1, [])), lambda: setattr(session, "_session", None))
 
     with pytest.raises(OutcomeUnknown):
-        await session.write(WRITES)
+        await write_directly(session, WRITES)
 
 
 @needs("java", "mvn")
@@ -204,18 +224,16 @@ class TestOnARealNode(OnCassandra):
     @pytest.fixture
     def attempts(self, store: CassandraStore, queue: Queue, monkeypatch: pytest.MonkeyPatch) -> list[Attempt]:
         """The outcomes of first attempts, which wait as long as it takes, for messages and leases."""
-        writer, found = store.session._direct_writer, list[Attempt]()
-        assert writer is not None
-        write = writer.write
+        session, found = store.session, list[Attempt]()
+        end = session._end_attempt
 
-        async def noted(writes: Sequence[Write], profile: str, *_: float) -> tuple[Attempt, Any]:
-            attempt, host = await write(writes, profile, SECONDS_MAX, SECONDS_MAX)
-            if writes[0].statement in cql.FREQUENT:
+        def noted(write: PendingWrite, done: Any, attempt: Attempt) -> None:
+            if write.writes[0].statement in cql.FREQUENT:
                 found.append(attempt)
-            return attempt, host
+            end(write, done, attempt)
 
-        monkeypatch.setattr(store.session, "_hedge_s", SECONDS_MAX)
-        monkeypatch.setattr(writer, "write", noted)
+        monkeypatch.setattr(session._direct_writer, "_hedge_s", SECONDS_MAX)
+        monkeypatch.setattr(session, "_end_attempt", noted)
         return found
 
     async def test_sends_leases_and_deletes_need_no_second_attempt(
@@ -270,11 +288,10 @@ class TestOnARealNode(OnCassandra):
     async def test_a_refusal_after_an_attempt_that_may_arrive_is_an_unknown_outcome(
         self, store: CassandraStore, monkeypatch: pytest.MonkeyPatch, first: Attempt, told: type[Exception]
     ) -> None:
-        async def write(*_: Any) -> tuple[Attempt, None]:
-            return first, None
+        def send(_: PendingWrite, ended: Callable[[Attempt], None]) -> object:
+            return asyncio.get_running_loop().call_soon(ended, first)
 
-        session: Session = store.session
-        monkeypatch.setattr(session._direct_writer, "write", write)
+        monkeypatch.setattr(store.session._direct_writer, "send", send)
 
         with pytest.raises(told):
-            await session.write([Write(cql.DELETE_MESSAGE, (1, 1, 1, [1], None))])
+            await write_directly(store.session, [Write(cql.DELETE_MESSAGE, (1, 1, 1, [1], None))])

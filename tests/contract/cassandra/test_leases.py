@@ -227,13 +227,13 @@ class TestReceiveCounts(OnCassandra):
         await store.append(queue, messages)
         await store.lease(queue, [lease_of(one, until_ms=clock.now_ms() + VISIBILITY_MS) for one in messages])
         await store.delete(queue, [here.address])
-        held_after_delete = len(store.keeper)
+        held_after_delete = len(store.keeper.addresses)
         await (await home.open()).delete(queue, [there.address])
 
         clock.advance_ms(OVER_MS)
         await store.keeper.settle()
 
-        assert (held_after_delete, len(store.keeper)) == (1, 0)
+        assert (held_after_delete, len(store.keeper.addresses)) == (1, 0)
         assert await receives_of(home, queue) == []
 
     async def test_an_orderly_end_writes_living_receives_down(

@@ -25,7 +25,7 @@ class TestListing(OnCassandra):
         await store.append(queue, [last := make.message("last")])
         clock.advance_ms(2 * TRAIL_MS)
         await held(store, queue)
-        await store.session.write([_insert(queue.storage_id, 0, late, clock.now_ms())[0]])
+        await store.session.write([_insert(queue.storage_id, 0, late, clock.now_ms())])
         assert await held(store, queue) == [last.address]
         scans = StoreScans(exhaustive_scan=store.scanner.scan_exhaustively)
         engine = replace(await make_engine(clock=clock), store=store, scans=scans)

@@ -87,12 +87,14 @@ class TestRequests(OnCassandra):
 
 
 class TestBatches(OnCassandra):
-    async def test_sends_of_one_moment_are_one_batch(self, store: CassandraStore, queue: Queue, make: Maker) -> None:
+    async def test_the_sends_behind_the_first_are_one_batch(
+        self, store: CassandraStore, queue: Queue, make: Maker
+    ) -> None:
         messages = make.messages(64)
 
         await asyncio.gather(*[store.append(queue, [message]) for message in messages])
 
-        assert store.partitions.batches == 1
+        assert store.partitions.batches == 2
         assert await held(store, queue) == addresses_of(messages)
 
     async def test_large_messages_are_split_into_several_batches(

@@ -33,7 +33,7 @@ def scanner(cassandra: Cassandra, clock: ManualClock, *, is_deep: bool) -> Calla
     """One node's scans of a queue; each returns the addresses that it finds."""
     rows = make_scanner(cassandra, clock)
     session = rows.reader.session
-    leases = Leases(session, WriteBatcher(session.write, session.scheduler), clock, rows.deep.time)
+    leases = Leases(session, WriteBatcher(session.start_write, session.scheduler), clock, rows.deep.time)
     queue = Queue(account="0" * 12, name="q", region="r", uid=1, created_ms=clock.now_ms() - 9_000_000, modified_ms=1)
 
     async def run() -> list[int]:

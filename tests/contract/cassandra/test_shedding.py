@@ -59,7 +59,7 @@ class TestShedding(OnCassandra):
                 members = {"QueueUrl": queue.name, "MessageSystemAttributeNames": ["All"]}
                 empty = await asyncio.to_thread(sqs.receive_message, **members)
                 monkeypatch.undo()
-                held.end()
+                scheduler.release(held)
                 answer = await asyncio.to_thread(sqs.receive_message, **members)
 
         ((body, attributes),) = [(one["Body"], one["Attributes"]) for one in answer["Messages"]]

@@ -47,14 +47,14 @@ class Breaker:
         self._now_s = now_s
         self._pause = pause
         self._answered_s = now_s()
-        self._is_open = False
+        self.is_open = False
         self._probing: asyncio.Task[None] | None = None
         self._context = copy_context()
         """The server's context, in which the probes run whoever starts them."""
 
     def check(self) -> None:
         """Raises StoreUnavailable while Cassandra is silent."""
-        if self._is_open:
+        if self.is_open:
             silent_s = self._now_s() - self._answered_s
             raise StoreUnavailable(
                 f"Cassandra at {self._place}: no request was answered for {silent_s:.0f} s. Nothing was written."
@@ -63,17 +63,17 @@ class Breaker:
     def answered(self) -> None:
         """Closes the breaker, since a request that needs a quorum was answered just now."""
         self._answered_s = self._now_s()
-        if self._is_open:
-            self._is_open = False
+        if self.is_open:
+            self.is_open = False
             _log.info("store_answers", place=self._place)
 
     def unanswered(self, began_s: float, silent_s_min: float) -> None:
         """Records that a call which began at `began_s` got no answer. Opens the breaker if Cassandra has been silent
         for `silent_s_min` since then."""
         silent_s = self._now_s() - max(began_s, self._answered_s)
-        if self._is_open or silent_s < silent_s_min:
+        if self.is_open or silent_s < silent_s_min:
             return
-        self._is_open = True
+        self.is_open = True
         _log.warning("store_silent", place=self._place, silent_s=round(silent_s, 1))
         if self._probing is None or self._probing.done():
             effect = "Calls are refused even if Cassandra answers again."
@@ -86,7 +86,7 @@ class Breaker:
             await asyncio.gather(self._probing, return_exceptions=True)
 
     async def _step(self) -> Sleep | None:
-        if not self._is_open:
+        if not self.is_open:
             self._probing = None
             return DONE
         try:

@@ -183,8 +183,7 @@ def list_hosts(cluster: Cluster, refusals: Mapping[str, str]) -> tuple[StoreHost
 
 
 def is_half_down(session: Session, datacenter: str) -> bool:
-    """Returns whether half of that data centre's hosts or more are down, as `list_hosts` would tell. Cheap enough for
-    each request."""
+    """Returns whether half of that data centre's hosts or more are down, as `list_hosts` would tell."""
     down = [_is_down(session, host) for host in session.cluster.metadata.all_hosts() if host.datacenter == datacenter]
     return 2 * sum(down) >= len(down) > 0
 

@@ -98,15 +98,14 @@ class FailureDetector:
         self._given_up: dict[bytes, int] = {}
         """By partition, the patience with its next conditional write."""
         self._lost_s: float | None = None
-        self._watching: asyncio.Task[None] | None = None
+        self.watching: asyncio.Task[None] | None = None
         self._context = copy_context()
         """The server's context, in which the pings run whoever starts them."""
 
     def watch(self) -> None:
-        """Starts the pings, unless they run. Call it when a request is about to wait."""
-        if self._watching is None:
-            effect = "Calls wait longer for a Cassandra node that has failed."
-            self._watching = self._context.run(Loop("failure detector", effect, self._step, PING_S).start)
+        """Starts the pings. Call it when a request is about to wait, unless they run as `watching`."""
+        effect = "Calls wait longer for a Cassandra node that has failed."
+        self.watching = self._context.run(Loop("failure detector", effect, self._step, PING_S).start)
 
     def guard(self, waiter: asyncio.Future[Any], response: Any, *, is_local: bool) -> None:
         """Fails `waiter` with GivenUp when the conditional write of the driver's `response` is given up.
@@ -117,13 +116,13 @@ class FailureDetector:
 
     async def close(self) -> None:
         """Sends no more pings. Idempotent."""
-        if self._watching is not None:
-            self._watching.cancel()
-            await asyncio.gather(self._watching, return_exceptions=True)
+        if self.watching is not None:
+            self.watching.cancel()
+            await asyncio.gather(self.watching, return_exceptions=True)
 
     async def _step(self) -> Sleep | None:
         if not self._waiting():
-            self._watching = None
+            self.watching = None
             return DONE
         await self.check()
         return None

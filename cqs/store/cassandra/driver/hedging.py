@@ -16,16 +16,16 @@ SAMPLES = 4
 
 
 class Hedging(SpeculativeExecutionPolicy):  # type: ignore[misc]
-    """The driver's policy for speculative executions. `factor` says how many times its usual length the delay has."""
+    """The driver's policy for speculative executions."""
 
     def __init__(self) -> None:
-        self.factor = 1.0
-        self._latencies_s = deque([0.0], SAMPLES)
+        self.latencies_s = deque([0.0], SAMPLES)
+        """How long the last small writes took. The session appends to it."""
 
-    def observe(self, latency_s: float) -> None:
-        """Records how long a small write took."""
-        self._latencies_s.append(latency_s)
-        self.factor = max(1.0, MARGIN * min(self._latencies_s) / HEDGE_S)
+    @property
+    def factor(self) -> float:
+        """How many times its usual length the delay has. Any thread may read it."""
+        return max(1.0, MARGIN * min(self.latencies_s.copy()) / HEDGE_S)
 
     def new_plan(self, keyspace: str, statement: object) -> Any:
         return ConstantSpeculativeExecutionPolicy(HEDGE_S * self.factor, 1).new_plan(keyspace, statement)

@@ -21,6 +21,7 @@ from typing import Any, ClassVar
 from cassandra import AuthenticationFailed
 from cassandra.cluster import NoConnectionsAvailable
 from cassandra.connection import Connection, ConnectionBusy, ConnectionException, ConnectionShutdown, EndPoint
+from cassandra.protocol import ResultMessage
 
 from cqs.store.cassandra.driver.streams import CheckedConnection
 
@@ -146,7 +147,7 @@ class LoopConnection(CheckedConnection):
             if self._is_flushing:
                 return
             self._is_flushing = True
-        if self.is_in_loop():
+        if threading.get_ident() == self.thread:
             self.loop.call_soon(self._flush)
         else:
             self.soon(self._flush)
@@ -188,12 +189,14 @@ class LoopConnection(CheckedConnection):
             self.msg_received = True  # For the driver's heartbeat: a part of an answer is a sign of life too.
             if self.heard is not None:
                 settle(self.heard, True)
+                self.heard = None
             self.process_io_buffer()
         else:
             self.close()
 
     def _flush(self) -> None:
-        data = self._taken()
+        with self.lock:
+            data = self._unsent.popleft() if len(self._unsent) == 1 else self._pop_joined()
         try:
             sent = 0 if self.is_closed else self._socket.send(data)
         except _AGAIN:
@@ -205,24 +208,18 @@ class LoopConnection(CheckedConnection):
             if sent < len(data):
                 self._unsent.appendleft(data[sent:])
             self._is_flushing = bool(self._unsent)
-        self._await_room(self._is_flushing and not self.is_closed)
-
-    def _taken(self) -> bytes:
-        pieces, size = [], 0
-        with self.lock:
-            if len(self._unsent) == 1:
-                return self._unsent.popleft()
-            while self._unsent and size < WRITE_BYTES:
-                pieces.append(self._unsent.popleft())
-                size += len(pieces[-1])
-        return b"".join(pieces)
-
-    def _await_room(self, is_wanted: bool) -> None:
-        if is_wanted and not self._is_full:
+        was_full, self._is_full = self._is_full, self._is_flushing and not self.is_closed
+        if self._is_full and not was_full:
             self.loop.add_writer(self._number, self._flush)
-        elif self._is_full and not is_wanted:
+        elif was_full and not self._is_full:
             self.loop.remove_writer(self._number)
-        self._is_full = is_wanted
+
+    def _pop_joined(self) -> bytes:
+        pieces, size = [], 0
+        while self._unsent and size < WRITE_BYTES:
+            pieces.append(self._unsent.popleft())
+            size += len(pieces[-1])
+        return b"".join(pieces)
 
 
 def build_connection_class(
@@ -258,7 +255,11 @@ def send_over(pool: Any, request: Any, answered: Callable[[object], None]) -> bo
         return False
 
     def release(answer: object) -> None:
-        pool.return_connection(connection)  # By one that is broken, the driver learns to replace it.
+        if isinstance(answer, ResultMessage) and not connection.orphaned_threshold_reached:
+            with connection.lock:  # The pool would also wake threads that wait for a stream. None do (STREAMS_MAX).
+                connection.in_flight -= 1
+        else:
+            pool.return_connection(connection)  # By one that is broken, the driver learns to replace it.
         answered(answer)
 
     try:

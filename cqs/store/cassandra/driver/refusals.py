@@ -42,25 +42,22 @@ class Refusals:
 
     def __init__(self, now_s: Callable[[], float]) -> None:
         self._now_s = now_s
-        self._found: dict[tuple[str, Statement], _Refusal] = {}
-
-    def __bool__(self) -> bool:
-        return bool(self._found)
+        self.found: dict[tuple[str, Statement], _Refusal] = {}
 
     def record(self, address: str, statement: Statement, error: Exception) -> None:
         """Records a refusal. Keeps the first reason, since later ones may differ in their numbers."""
-        known = self._found.get((address, statement))
+        known = self.found.get((address, statement))
         what = f"{statement.cql.split()[0]} on the table {_TABLE.findall(statement.cql)[0]}"
         text = known.text if known else f"it refuses {what}: {describe_error(error)}"
-        self._found[address, statement] = _Refusal(text, self._now_s())
+        self.found[address, statement] = _Refusal(text, self._now_s())
 
     def record_success(self, address: str, statement: Statement) -> None:
         """Records that the host accepted the statement, so that an earlier refusal lasts only QUIET_S."""
-        if known := self._found.get((address, statement)):
+        if known := self.found.get((address, statement)):
             known.lasts_s = QUIET_S
 
     def describe(self) -> dict[str, str]:
         """Returns, by host, its oldest refusal. Forgets those that are over."""
         now_s = self._now_s()
-        self._found = {key: one for key, one in self._found.items() if now_s - one.last_s < one.lasts_s}
-        return {address: one.text for (address, _), one in reversed(self._found.items())}
+        self.found = {key: one for key, one in self.found.items() if now_s - one.last_s < one.lasts_s}
+        return {address: one.text for (address, _), one in reversed(self.found.items())}

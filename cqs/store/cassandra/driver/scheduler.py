@@ -28,8 +28,10 @@ import time
 from bisect import insort
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field
-from enum import Enum
+from enum import StrEnum
 from operator import attrgetter
+
+import msgspec
 
 from cqs.errors import StoreBehind
 from cqs.store.cassandra.driver.congestion import WINDOW_MIN, CongestionWindow
@@ -50,7 +52,7 @@ _BEHIND = "Cassandra is behind with its work. Nothing was written."
 _SINCE = attrgetter("since_s")
 
 
-class Line(Enum):
+class Line(StrEnum):
     """A kind of request."""
 
     DELETES = "deletes and leases"
@@ -100,24 +102,19 @@ class _LineState:
     waiting_count: int = 0
 
 
-class Turn:
-    """The right to have one request in flight. Its holder ends it once, with `end` or as a context manager."""
+class Turn(msgspec.Struct, eq=False):
+    """The right to have one request in flight. Its holder releases it once, or uses it as a context manager."""
 
-    __slots__ = ("_queue", "_scheduler", "_state", "weight")
-
-    def __init__(self, scheduler: Scheduler, state: _LineState, queue: Hashable, weight: int) -> None:
-        self._scheduler, self._state, self._queue, self.weight = scheduler, state, queue, weight
-        scheduler._add(state, queue, weight)
+    scheduler: Scheduler
+    state: _LineState
+    queue: Hashable
+    weight: int
 
     def __enter__(self) -> Turn:
         return self
 
     def __exit__(self, *_: object) -> None:
-        self.end()
-
-    def end(self) -> None:
-        """Gives the room to the next requests."""
-        self._scheduler._release(self._state, self._queue, self.weight)
+        self.scheduler.release(self)
 
 
 class Scheduler:
@@ -131,7 +128,7 @@ class Scheduler:
         self.now_s = now_s
         self._states = {line: _LineState((rank - 1) * WINDOW_MIN) for line, rank in _RANKS.items()}
         self._background, self._claims = self._states[Line.BACKGROUND], self._states[Line.CLAIMS]
-        self._weight = self._waiting_count = 0
+        self._weight = self.waiting_count = 0
         self._answered_s = self._resumed_s = -math.inf
         """When a request last ended, and when one last did so after a pause."""
 
@@ -148,14 +145,21 @@ class Scheduler:
         if self._answered_s - max(since_s, self._resumed_s) >= BEHIND_S:
             raise StoreBehind(_BEHIND)
 
+    def take_turn(self, line: Line, queue: Hashable, weigh: Callable[[], int]) -> Turn | None:
+        """Returns a turn if the request may be sent at once, and None if it must `wait_for_turn`."""
+        state = self._states[line]
+        if not state.waiters and self._has_room(state) and self._has_share(state, queue):
+            return self._begin(state, queue, weigh())
+        return None
+
     async def wait_for_turn(
         self, line: Line, queue: Hashable, since_s: float, wait_s: float, weigh: Callable[[], int] = lambda: 1
     ) -> Turn:
         """Returns when the request may be sent. `since_s` is when its call began. `weigh` is asked only then, and
         returns at least 1. Raises StoreBehind `wait_s` after `since_s`, and at once if too many wait."""
+        if turn := self.take_turn(line, queue, weigh):
+            return turn
         state = self._states[line]
-        if not state.waiters and self._has_room(state) and self._has_share(state, queue):
-            return Turn(self, state, queue, weigh())
         if state.waiting_count + len(state.waiters.get(queue, ())) >= WAITERS_MAX:  # One queue leaves half to others.
             raise StoreBehind(_BEHIND)
         loop = asyncio.get_running_loop()
@@ -169,7 +173,7 @@ class Scheduler:
         except asyncio.CancelledError:
             self._expire(state, queue, waiter)
             if unused := waiter.granted.result():
-                unused.end()
+                self.release(unused)
             raise
         finally:
             timer.cancel()
@@ -186,12 +190,23 @@ class Scheduler:
                 del state.waiters[queue]
             self._count_waiting(state, -1)
 
-    def _release(self, state: _LineState, queue: Hashable, weight: int) -> None:
-        self._add(state, queue, -weight)
+    def _begin(self, state: _LineState, queue: Hashable, weight: int) -> Turn:
+        self._weight += weight
+        state.weight += weight
+        state.weights[queue] = state.weights.get(queue, 0) + weight
+        return Turn(self, state, queue, weight)
+
+    def release(self, turn: Turn) -> None:
+        """Ends a turn, and gives its room to the next requests."""
+        state, weight = turn.state, turn.weight
+        self._weight -= weight
+        state.weight -= weight
+        if left := state.weights.pop(turn.queue) - weight:
+            state.weights[turn.queue] = left
         before_s, self._answered_s = self._answered_s, self.now_s()
         if self._answered_s - before_s >= PAUSE_S:
             self._resumed_s = self._answered_s
-        if self._waiting_count:
+        if self.waiting_count:
             self.window.grow(weight)
             self._grant()
 
@@ -211,7 +226,7 @@ class Scheduler:
             if waiters:
                 state.waiters[queue] = waiters
             waiter.granted_s = self.now_s()
-            waiter.granted.set_result(Turn(self, state, queue, waiter.weigh()))
+            waiter.granted.set_result(self._begin(state, queue, waiter.weigh()))
             self._count_waiting(state, -1)
 
     def _has_room(self, state: _LineState) -> bool:
@@ -231,13 +246,7 @@ class Scheduler:
     def _has_share(self, state: _LineState, queue: Hashable) -> bool:
         return state.weights.get(queue, 0) < max(1, self.window.size - state.reserve) / 2
 
-    def _add(self, state: _LineState, queue: Hashable, weight: int) -> None:
-        self._weight += weight
-        state.weight += weight
-        if own := state.weights.pop(queue, 0) + weight:
-            state.weights[queue] = own
-
     def _count_waiting(self, state: _LineState, change: int) -> None:
         state.waiting_count += change
-        self._waiting_count += change
-        self.saturation.set(self._waiting_count > self._background.waiting_count)
+        self.waiting_count += change
+        self.saturation.set(self.waiting_count > self._background.waiting_count)

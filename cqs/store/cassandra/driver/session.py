@@ -20,6 +20,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequen
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from contextvars import ContextVar
+from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
 from itertools import chain, count
@@ -43,10 +44,9 @@ from cqs.store.cassandra.driver.connect import (
     WAITING_MAX,
     ClusterConnection,
 )
-from cqs.store.cassandra.driver.direct_write import Attempt, DirectWriter
+from cqs.store.cassandra.driver.direct_write import Attempt, DirectWriter, PendingWrite
 from cqs.store.cassandra.driver.errors import translate_error
 from cqs.store.cassandra.driver.failure_detector import FailureDetector
-from cqs.store.cassandra.driver.hedging import HEDGE_S
 from cqs.store.cassandra.driver.reactor import get_pools, settle
 from cqs.store.cassandra.driver.refusals import Refusals, is_refusal
 from cqs.store.cassandra.driver.ring_clock import RingClock
@@ -63,6 +63,8 @@ WAIT_S_MAX, BACKGROUND_WAIT_S_MAX = 5.0, 30.0
 RETRY_S_MIN = 0.1
 _UNANSWERED = (OperationTimedOut, WriteTimeout, ReadTimeout, NoHostAvailable, ConnectionException)
 _IS_CLAIMED = ContextVar("is_claimed", default=False)
+Done = Callable[[BaseException | None], None]
+"""Takes the outcome of a write: its error, or None if it is durable."""
 
 
 @contextmanager
@@ -93,7 +95,6 @@ class Session(ClusterConnection):
         super().__init__(options)
         self._now_s = now_s
         self._request_s = options.request_ms / 1_000
-        self._hedge_s = min(HEDGE_S, self._request_s / 6)
         self._breaker = Breaker(options.place, self._probe, now_s)
         self._refusals = Refusals(now_s)
         self._ring_clock = RingClock(self._ask_time, self._excluded, now_s)
@@ -102,6 +103,7 @@ class Session(ClusterConnection):
         self._direct_writer: DirectWriter | None = None
         self._detector: FailureDetector | None = None
         self._waiting: set[asyncio.Future[list[Any]]] = set()
+        self._retries: set[asyncio.Task[None]] = set()
         self.scheduler = Scheduler(now_s=now_s)
 
     async def prepare(self) -> None:
@@ -135,15 +137,9 @@ class Session(ClusterConnection):
         node does not know."""
         super()._use(session)
         if self._prepared:
+            options, hosts = replace(self._options, datacenter=self.datacenter), (self._suspects, self._excluded)
             self._direct_writer = DirectWriter(
-                session,
-                self._reactor,
-                self._prepared,
-                self._options.keyspace,
-                self.datacenter,
-                self._suspects,
-                self._excluded,
-                self._refusals,
+                session, self._reactor, self._prepared, options, *hosts, self._refusals, self._hedging
             )
 
     def _describe_faults(self) -> dict[str, str]:
@@ -243,53 +239,66 @@ class Session(ClusterConnection):
         """Returns all pages of a query."""
         return [row async for page in self.pages(statement, values, profile) for row in page]
 
-    async def write(self, writes: Sequence[Write], since_s: float | None = None) -> None:
+    async def write(self, writes: Sequence[Write]) -> None:
         """Writes the statements, and returns once that is durable. Several must have one partition key: they go as an
-        unlogged batch, which is then atomic. `since_s` is when the first caller began to wait, by this session's clock;
-        now if None."""
+        unlogged batch, which is then atomic."""
         if writes[0].statement in statements.SCHEDULED:
             self._breaker.check()
             with await self._wait_for_turn(writes[0].statement, writes[0].values):
-                await self._time_write(writes, since_s)
+                await self._write(self._admit_write(writes, self._now_s()))
         else:
-            await self._time_write(writes, since_s)
+            await self._write(self._admit_write(writes, self._now_s()))
 
-    async def _time_write(self, writes: Sequence[Write], since_s: float | None) -> None:
+    def start_write(self, writes: Sequence[Write], since_s: float, done: Done) -> None:
+        """Begins a `write` that already has its turn, with a direct attempt. `since_s` is when its first caller began
+        to wait, by this session's clock. It either raises StoreUnavailable, or calls `done` later."""
+        write = self._admit_write(writes, since_s)
+        ended = partial(self._end_attempt, write, done)
+        if self._direct_writer is None or not self._direct_writer.send(write, ended):
+            ended(Attempt.UNSENT)
+
+    def _admit_write(self, writes: Sequence[Write], since_s: float) -> PendingWrite:
         profile = PLAIN if statements.MESSAGES.isdisjoint(self._admit(writes)) else MESSAGES
-        if _is_large(writes):
-            await self._write(writes, profile, since_s)
-            return
-        began_s, has_failed = self._now_s(), True
-        try:
-            await self._write(writes, profile, since_s)
-            has_failed = False
-            self._hedging.observe(self._now_s() - began_s)
-        finally:
-            route = profile == MESSAGES and self._options.is_each
-            self.scheduler.window.observe(route, began_s, self._now_s(), has_failed=has_failed)
+        return PendingWrite(writes, profile, self._now_s(), since_s)
 
-    async def _write(self, writes: Sequence[Write], profile: str, since_s: float | None) -> None:
-        """Writes directly, and then through the driver if that was not confirmed. A write that has already waited skips
-        the first while half of the nodes are down, since it has little time left."""
-        began_s, attempt, host = self._now_s(), Attempt.UNSENT, None
-        is_late = since_s is not None and began_s - since_s >= self._hedge_s / 2
-        if self._direct_writer is not None and not (is_late and self.is_half_down):
-            hedge_s = min(self._hedge_s * self._hedging.factor, self._request_s)
-            attempt, host = await self._direct_writer.write(writes, profile, hedge_s, self._request_s)
+    def _end_attempt(self, write: PendingWrite, done: Done, attempt: Attempt) -> None:
+        """Reports a direct attempt that has succeeded, and leaves any other write to the driver."""
         if attempt is Attempt.DONE:
             self._breaker.answered()
+            if write.size <= SMALL_REQUEST_BYTES or not _is_large(write.writes):
+                self._observe(write, has_failed=False)
+            done(None)
             return
-        is_first_over = self._now_s() - began_s >= self._request_s - RETRY_S_MIN
-        await self._call(
-            Kind.WRITE,
-            writes[0].statement,
-            partial(self._build_write, writes, host if attempt is Attempt.SENT else None),
-            profile,
-            tries=1 if is_first_over else 2,
-            began_s=began_s,
-            since_s=since_s,
-            was_sent=attempt is Attempt.SENT,
-        )
+        self._retries.add(retry := asyncio.create_task(self._write(write, was_sent=attempt is Attempt.SENT)))
+        retry.add_done_callback(self._retries.discard)
+        retry.add_done_callback(lambda task: done(OutcomeUnknown(CLOSED) if task.cancelled() else task.exception()))
+
+    async def _write(self, write: PendingWrite, *, was_sent: bool = False) -> None:
+        """Writes through the driver. `was_sent`: a direct attempt may still take effect."""
+        make, has_failed = partial(self._build_write, write.writes, write.host if was_sent else None), True
+        is_first_over = self._now_s() - write.began_s >= self._request_s - RETRY_S_MIN
+        try:
+            await self._call(
+                Kind.WRITE,
+                write.writes[0].statement,
+                make,
+                write.profile,
+                tries=1 if is_first_over else 2,
+                began_s=write.began_s,
+                since_s=write.since_s,
+                was_sent=was_sent,
+            )
+            has_failed = False
+        finally:
+            if not _is_large(write.writes):
+                self._observe(write, has_failed=has_failed)
+
+    def _observe(self, write: PendingWrite, *, has_failed: bool) -> None:
+        """Records the latency of a small write that has just ended."""
+        now_s, route = self._now_s(), write.profile == MESSAGES and self._options.is_each
+        if not has_failed:
+            self._hedging.latencies_s.append(now_s - write.began_s)
+        self.scheduler.window.observe(route, write.began_s, now_s, has_failed=has_failed)
 
     async def write_everywhere(self, write: Write) -> None:
         """Makes a write that is durable in every data centre when it returns."""
@@ -316,16 +325,16 @@ class Session(ClusterConnection):
         """Admits a request, and returns its statements. Raises StoreUnavailable while Cassandra is silent, and when too
         many requests are outstanding, except for vital ones."""
         found = [one.statement for one in asked]
-        if statements.EVEN_IN_SILENCE.isdisjoint(found):
+        if self._breaker.is_open and statements.EVEN_IN_SILENCE.isdisjoint(found):
             self._breaker.check()
         if self._count_waiting() >= WAITING_MAX and statements.VITAL.isdisjoint(found):
             raise StoreUnavailable(f"Cassandra at {self._place} is behind: {WAITING_MAX} requests wait for an answer.")
-        if self._detector is not None:
+        if self._detector is not None and self._detector.watching is None:
             self._detector.watch()
         return found
 
     def _count_waiting(self) -> int:
-        return len(self._waiting) + (self._direct_writer.waiting if self._direct_writer is not None else 0)
+        return len(self._waiting) + (len(self._direct_writer.attempts) if self._direct_writer is not None else 0)
 
     def _bound(self, statement: Statement, values: Sequence[object]) -> Any:
         self._opened()
@@ -428,7 +437,7 @@ class Session(ClusterConnection):
             if kind is Kind.DECIDE and self._detector is not None:
                 self._detector.guard(waiter, response, is_local=profile == DECIDE)
             rows = await waiter
-            if self._refusals:
+            if self._refusals.found:
                 self._refusals.record_success(response.coordinator_host.address, statement)
             return _Answer(rows, response._paging_state)
         except CqsError:

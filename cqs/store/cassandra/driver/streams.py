@@ -19,14 +19,17 @@ The requests of a closed connection have an unknown outcome. The driver opens an
 dead.
 """
 
+import struct
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any
 
+import msgspec
 import structlog
 from cassandra import OperationTimedOut
 from cassandra.connection import Connection, ConnectionShutdown
 from cassandra.protocol import (
+    COMPRESSED_FLAG,
     RESULT_KIND_PREPARED,
     RESULT_KIND_ROWS,
     RESULT_KIND_VOID,
@@ -54,11 +57,25 @@ _OVERLOADED = OverloadedErrorMessage.error_code.to_bytes(4)
 _VOID_FRAME = (0, ResultMessage.opcode, RESULT_KIND_VOID.to_bytes(4))
 """The flags, opcode and body that answer nearly every write. They need no decoding."""
 _VOID = ResultMessage(RESULT_KIND_VOID)
+_HEADER = struct.Struct(">BBhBi")
 
 Columns = Sequence[tuple[Any, ...]]
 """The keyspace, table, name and type of each column of a result."""
 
 _log = structlog.get_logger("cqs.store")
+
+
+class Request(msgspec.Struct, frozen=True, gc=False):
+    """Holds a plain write that is already encoded, without its frame's header."""
+
+    opcode: int
+    body: bytes
+    serial_consistency_level: None = None
+
+    def encode(self, stream: int, version: int, compressor: Callable[[bytes], bytes] | None, **_: object) -> bytes:
+        """Returns the frame, as the driver's encoder does for its own requests."""
+        flags, body = (COMPRESSED_FLAG, compressor(self.body)) if compressor else (0, self.body)
+        return _HEADER.pack(version, flags, stream, self.opcode, len(body)) + body
 
 
 class CheckedConnection(Connection):  # type: ignore[misc]
@@ -83,10 +100,11 @@ class CheckedConnection(Connection):  # type: ignore[misc]
         result_metadata: Columns | None = None,
     ) -> int:
         """Sends a request, and returns its size. If it raises, nothing was sent and the id is free again."""
+        encode = Request.encode if type(msg) is Request else encoder
         decode = partial(self._decode, decoder, msg, result_metadata)
         with self.lock:
             try:
-                size: int = super().send_msg(msg, request_id, cb, encoder, decode, result_metadata)
+                size: int = super().send_msg(msg, request_id, cb, encode, decode, result_metadata)
             except Exception:
                 self._requests.pop(request_id, None)
                 self.request_ids.append(request_id)
@@ -115,8 +133,10 @@ class CheckedConnection(Connection):  # type: ignore[misc]
             self.create_timer(REPLACE_S, partial(self._replace, "is overloaded and has dropped requests"))
 
     def _decode(self, decoder: Callable[..., Any], request: Any, columns: Columns | None, *frame: object) -> Any:
+        if type(request) is Request and frame[3:6] == _VOID_FRAME:
+            return _VOID
         try:
-            answer = _VOID if frame[3:6] == _VOID_FRAME else decoder(*frame)
+            answer = decoder(*frame)
         except Exception as error:  # The driver would log the frame, with the bodies in it.
             return self._reject(f"sent an answer that can't be decoded ({type(error).__name__})")
         return answer if fits(request, columns, answer) else self._reject("sent an answer that fits another request")

@@ -7,6 +7,7 @@ from cqs.store.cassandra.driver.congestion import WINDOW_MAX, WINDOW_MIN, Conges
 from cqs.store.cassandra.driver.scheduler import _RANKS, BEHIND_S, PAUSE_S, Line, Scheduler
 from cqs.store.cassandra.statements import INSERT_MESSAGE, Write
 from cqs.store.cassandra.write_batcher import WriteBatcher
+from tests.support.cassandra_driver import start_task
 
 MB = 1_000_000
 
@@ -33,7 +34,7 @@ async def fall_behind(holder, scheduler, span_s=BEHIND_S):
     """Advances `holder.now_s`, while the ring answers other requests without a pause."""
     end_s = holder.now_s + span_s
     while True:
-        (await scheduler.wait_for_turn(Line.BACKGROUND, "other", holder.now_s, 0)).end()
+        scheduler.release(await scheduler.wait_for_turn(Line.BACKGROUND, "other", holder.now_s, 0))
         if holder.now_s == end_s:
             return
         holder.now_s = min(end_s, holder.now_s + PAUSE_S / 2)
@@ -53,16 +54,15 @@ class SlowNode:
 
     def send(self, queue, row, size):
         """Starts to write a message of this size, through a batcher."""
-        writes = [Write(INSERT_MESSAGE, (size,))]
-        return asyncio.create_task(self._batcher.write(Line.SENDS, (queue, row), writes, [size]))
+        return self._batcher.write(Line.SENDS, (queue, row), [Write(INSERT_MESSAGE, (), size)])
 
     async def read(self, statement, values, profile):
         body, places = self.bodies[values[0]], values[2]
         await self._carry(len(body) * len(places))
         return [(*place, body) for place in places]
 
-    async def _write(self, writes, since_s):
-        await self._carry(sum(one.values[0] for one in writes))
+    def _write(self, writes, since_s, done):
+        start_task(self._carry(sum(one.weight for one in writes)), done)
 
     async def _carry(self, size):
         self.requests += 1

@@ -21,6 +21,7 @@ from cqs.store.cassandra.write_batcher import WriteBatcher
 from cqs.store.interface import Lease, Wanted
 from cqs.testing.clock import ManualClock
 from tests.contract.store.home import Maker, lease_of
+from tests.support.cassandra_driver import start_task
 
 
 class Breaking:
@@ -35,13 +36,19 @@ class Breaking:
             self._is_broken = False
             raise TypeError("a bug")
 
+    def start_write(self, writes, since_s, done) -> None:
+        if self._is_broken:
+            self._is_broken = False
+            raise TypeError("a bug")
+        start_task(self.write(writes), done)
+
     async def decide(self, writes: Sequence[Write]) -> Decision:
         await self.write(writes)
         return Decision(True, [])
 
 
 async def test_a_write_that_meets_a_bug_leaves_nobody_waiting() -> None:
-    partitions = WriteBatcher(Breaking().write, Scheduler())
+    partitions = WriteBatcher(Breaking().start_write, Scheduler())
     writes = [Write(statements.INSERT_LATE, (1,))]
 
     with pytest.raises(TypeError):

@@ -17,6 +17,7 @@ from cqs.store.cassandra.write_batcher import (
     WAIT_S_MAX,
     WriteBatcher,
 )
+from tests.support.cassandra_driver import start_task
 from tests.support.waiting import yield_a_while, yield_until
 from tests.unit.store.cassandra.scheduling import MB, SlowNode, fall_behind, measure_room, measure_share
 
@@ -32,9 +33,11 @@ class Writer:
         self.now_s = 0.0
         self.scheduler = Scheduler(now_s=lambda: self.now_s)
 
-    async def write(self, writes: Sequence[Write], since_s: float = 0.0) -> None:
+    def start_write(self, writes: Sequence[Write], since_s: float, done) -> None:
         self.batches.append(list(writes))
-        error = self.errors.pop(0) if self.errors else None
+        start_task(self._answer(self.errors.pop(0) if self.errors else None), done)
+
+    async def _answer(self, error: CqsError | None) -> None:
         await self.gate.wait()
         if error is not None:
             raise error
@@ -51,13 +54,20 @@ def writer() -> Writer:
 
 @pytest.fixture
 def batcher(writer: Writer) -> WriteBatcher:
-    return WriteBatcher(writer.write, writer.scheduler, lambda: writer.now_s)
+    return WriteBatcher(writer.start_write, writer.scheduler, lambda: writer.now_s)
 
 
 async def test_a_lone_write_goes_at_once(writer: Writer, batcher: WriteBatcher) -> None:
-    await batcher.write(Line.SENDS, ("a",), [write(1)])
+    written = batcher.write(Line.SENDS, ("a",), [write(1)])
 
     assert writer.batches == [[write(1)]]
+    await written
+
+
+async def test_claimed_messages_of_one_moment_are_one_batch(writer: Writer, batcher: WriteBatcher) -> None:
+    await asyncio.gather(*[batcher.write(Line.CLAIMED, ("a",), [write(number)]) for number in (1, 2)])
+
+    assert writer.batches == [[write(1), write(2)]]
 
 
 async def test_what_comes_while_a_batch_is_under_way_goes_into_the_next(writer: Writer, batcher: WriteBatcher) -> None:
@@ -77,7 +87,7 @@ async def test_what_comes_while_a_batch_is_under_way_goes_into_the_next(writer: 
 async def test_batches_are_bounded_in_number_and_in_bytes(writer: Writer, batcher: WriteBatcher) -> None:
     many = [write(number) for number in range(BATCH_STATEMENTS_MAX + 1)]
     await batcher.write(Line.SENDS, ("a",), many)
-    await batcher.write(Line.SENDS, ("b",), many[:3], [BATCH_WEIGHT_MAX - 1_000] * 3)
+    await batcher.write(Line.SENDS, ("b",), [Write(statements.INSERT_LATE, (), BATCH_WEIGHT_MAX - 1_000)] * 3)
 
     assert [len(batch) for batch in writer.batches] == [BATCH_STATEMENTS_MAX, 1, 1, 1, 1]
 
@@ -85,14 +95,14 @@ async def test_batches_are_bounded_in_number_and_in_bytes(writer: Writer, batche
 async def test_everybody_in_a_batch_gets_its_error_and_the_next_is_tried_afresh(
     writer: Writer, batcher: WriteBatcher
 ) -> None:
-    writer.errors = [OutcomeUnknown("cut")]
+    writer.errors = [None, OutcomeUnknown("cut")]
 
-    calls = [batcher.write(Line.SENDS, ("a",), [write(number)]) for number in (1, 2)]
+    calls = [batcher.write(Line.SENDS, ("a",), [write(number)]) for number in range(3)]
     outcomes = await asyncio.gather(*calls, return_exceptions=True)
     await batcher.write(Line.SENDS, ("a",), [write(3)])
 
-    assert [type(outcome) for outcome in outcomes] == [OutcomeUnknown] * 2
-    assert len(writer.batches) == 2
+    assert [type(outcome) for outcome in outcomes[1:]] == [OutcomeUnknown] * 2
+    assert len(writer.batches) == 3
 
 
 @pytest.mark.parametrize(
@@ -114,14 +124,26 @@ async def test_nothing_was_written_is_reported_only_if_every_part_reports_it(
 
 
 async def test_a_caller_that_goes_away_takes_nobody_with_it(writer: Writer, batcher: WriteBatcher) -> None:
-    gone = asyncio.ensure_future(batcher.write(Line.SENDS, ("a",), [write(1)]))
-    stays = asyncio.ensure_future(batcher.write(Line.SENDS, ("a",), [write(2)]))
-    await asyncio.sleep(0)
+    _, gone, stays = [asyncio.ensure_future(batcher.write(Line.SENDS, ("a",), [write(one)])) for one in range(3)]
 
     gone.cancel()
     await stays
 
-    assert writer.batches == [[write(1), write(2)]]
+    assert writer.batches == [[write(0)], [write(1), write(2)]]
+
+
+async def test_rest_waits_also_for_the_writes_of_callers_that_have_gone(writer: Writer, batcher: WriteBatcher) -> None:
+    writer.gate.clear()
+    for number in (1, 2):
+        (await start(batcher, number)).cancel()
+    resting = asyncio.create_task(batcher.rest())
+    await yield_a_while()
+    assert not resting.done()
+
+    writer.gate.set()
+    await resting
+
+    assert writer.batches == [[write(1)], [write(2)]]
 
 
 async def test_what_has_waited_too_long_to_be_written_is_given_up(writer: Writer, batcher: WriteBatcher) -> None:
@@ -143,8 +165,8 @@ async def test_what_has_waited_too_long_to_be_written_is_given_up(writer: Writer
     assert writer.batches == [[write(1)], [write(3)]]
 
 
-async def start(batcher: WriteBatcher, *numbers: int, line: Line = Line.SENDS) -> asyncio.Task[None]:
-    task = asyncio.create_task(batcher.write(line, ("a",), list(map(write, numbers))))
+async def start(batcher: WriteBatcher, *numbers: int, line: Line = Line.SENDS) -> asyncio.Future[None]:
+    task = asyncio.ensure_future(batcher.write(line, ("a",), list(map(write, numbers))))
     await yield_a_while()
     return task
 
@@ -218,8 +240,7 @@ async def test_sends_are_refused_early_and_deletes_are_not(
 
 async def test_a_write_without_a_turn_in_time_fails_alone(writer: Writer, batcher: WriteBatcher) -> None:
     with await occupy(writer, Line.DELETES):
-        late = asyncio.create_task(batcher.write(Line.DELETES, ("a",), [write(1)]))
-        await asyncio.sleep(0)
+        late = asyncio.ensure_future(batcher.write(Line.DELETES, ("a",), [write(1)]))
         writer.now_s = WAIT_S_MAX
         young = await start(batcher, 2, line=Line.DELETES)
         with pytest.raises(StoreBehind, match="Nothing was written"):

@@ -42,7 +42,7 @@ async def test_claims_join_a_batch_until_its_turn_comes_or_it_is_full(count, wri
     calls = [await claims.add("a"), await claims.add("b"), await claims.add(*map(str, range(count)))]
     claims.session.decide.assert_not_called()
 
-    claims.busy.end()
+    claims.busy.scheduler.release(claims.busy)
 
     sequences = [claim.sequence for answer in await asyncio.gather(*calls) for claim in answer]
     assert sequences == sorted(set(sequences)) and len(sequences) == count + 2
@@ -56,7 +56,7 @@ async def test_a_claim_is_refused_at_once_while_earlier_ones_are_behind():
 
     assert isinstance((await claims.add("b")).exception(), StoreBehind)
 
-    claims.busy.end()
+    claims.busy.scheduler.release(claims.busy)
     assert (await early)[0].is_new
 
 
@@ -67,7 +67,7 @@ async def test_claims_that_pile_up_behind_a_slow_write_are_refused_before_they_a
         return await answer
 
     claims.session.decide.side_effect = decide
-    claims.busy.end()
+    claims.busy.scheduler.release(claims.busy)
     first, second = await claims.add("a"), await claims.add("b")
     await fall_behind(claims, claims.session.scheduler, WAIT_S_MAX)
 
@@ -85,7 +85,7 @@ async def test_a_claim_ages_from_its_write_and_not_from_the_wait_for_its_turn():
     claiming = asyncio.create_task(claims.claim(make.fifo(), [make.wanted("a")], 300_000))
     await yield_a_while()
     clock.advance_ms(window.APPEND_MS_MAX)
-    waiting.busy.end()
+    waiting.busy.scheduler.release(waiting.busy)
     (claim,) = await claiming
 
     clock.advance_ms(window.APPEND_MS_MAX)
@@ -98,7 +98,7 @@ async def test_a_claim_ages_from_its_write_and_not_from_the_wait_for_its_turn():
 async def test_messages_that_are_stored_late_together_share_one_check_and_each_gets_its_own_verdict():
     waiting, clock, resolver = await Claims().start(), ManualClock(), AsyncMock()
     claims, make = window.Claims(waiting.session, resolver, clock), Maker(clock)
-    waiting.busy.end()
+    waiting.busy.scheduler.release(waiting.busy)
     queue = make.fifo()
     kept, fenced = [one.address for one in await claims.claim(queue, [make.wanted("a"), make.wanted("b")], 300_000)]
     resolver.certain.return_value = {kept}

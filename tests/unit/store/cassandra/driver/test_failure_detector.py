@@ -150,8 +150,8 @@ async def test_nodes_are_not_pinged_while_no_request_waits(ring: Ring) -> None:
     ring.waiting = 0
 
     ring.detector.watch()
-    assert ring.detector._watching is not None
-    await ring.detector._watching
+    assert ring.detector.watching is not None
+    await ring.detector.watching
 
     assert not ring.pools["a"].pings
 

@@ -37,7 +37,7 @@ class Requests:
         return sum(task.done() and not task.exception() for task in tasks)
 
     async def end_oldest(self):
-        self.turns.pop(0).end()
+        self.scheduler.release(self.turns.pop(0))
         await yield_a_while()
 
 

@@ -13,7 +13,7 @@ from cqs.store.cassandra.coordination import PROBES, CassandraCoordination
 from cqs.store.cassandra.driver.session import RETRY_S_MIN
 from cqs.store.cassandra.statements import Write
 from cqs.testing.clock import ManualClock
-from tests.support.cassandra_driver import NO_ANSWER, REQUEST_S, Nodes, session_of
+from tests.support.cassandra_driver import NO_ANSWER, REQUEST_S, Nodes, session_of, write_directly
 from tests.support.waiting import yield_until
 
 TOO_FEW_ANSWERS = WriteTimeout("", required_responses=2, received_responses=1, write_type=WriteType.SIMPLE)
@@ -74,7 +74,7 @@ async def test_a_write_that_waited_for_others_gets_what_they_left_of_the_time() 
 
     for waited_s in (1.5, 9.0):
         began_s = nodes.now_s
-        assert isinstance(await outcome_of(session.write(WRITE, began_s - waited_s)), OutcomeUnknown)
+        assert isinstance(await outcome_of(write_directly(session, WRITE, began_s - waited_s)), OutcomeUnknown)
 
     assert [timeout for _, timeout in nodes.asked] == [pytest.approx(0.5), RETRY_S_MIN]
 
@@ -82,7 +82,7 @@ async def test_a_write_that_waited_for_others_gets_what_they_left_of_the_time() 
 async def test_while_all_nodes_seem_to_be_up_a_write_that_waited_gets_as_long_as_any() -> None:
     nodes = Nodes((9.0, NO_ANSWER), (0.1, []), is_half_down=False)
 
-    await session_of(nodes).write(WRITE, nodes.now_s - 5.0)
+    await write_directly(session_of(nodes), WRITE, nodes.now_s - 5.0)
 
     assert [timeout for _, timeout in nodes.asked] == [REQUEST_S, REQUEST_S]
 

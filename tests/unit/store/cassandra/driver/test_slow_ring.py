@@ -1,7 +1,6 @@
 """A ring that is slow gets fewer requests, and not more."""
 
 import asyncio
-from unittest.mock import AsyncMock
 
 import pytest
 
@@ -12,7 +11,6 @@ from cqs.store.cassandra.driver import session as session_module
 from cqs.store.cassandra.driver.congestion import SAMPLES as WINDOW_SAMPLES
 from cqs.store.cassandra.driver.congestion import WINDOW_FIRST, WINDOW_MIN
 from cqs.store.cassandra.driver.connect import PLAIN, REPLICAS, make_cluster
-from cqs.store.cassandra.driver.direct_write import Attempt
 from cqs.store.cassandra.driver.hedging import HEDGE_S, MARGIN, SAMPLES
 from cqs.store.cassandra.driver.scheduler import Line
 from cqs.store.cassandra.driver.session import finishing_claims
@@ -206,9 +204,6 @@ async def test_a_second_node_is_asked_later_only_while_all_writes_are_slow(took_
 
     profile = make_cluster(Options(), hedging=session._hedging).profile_manager.profiles[PLAIN]
     assert profile.speculative_execution_policy.new_plan("cqs", None).next_execution(None) == pytest.approx(delay_s)
-    session._direct_writer = AsyncMock(waiting=0, **{"write.return_value": (Attempt.DONE, None)})
-    await session.write(BEAT)
-    assert session._direct_writer.write.call_args.args[2] == pytest.approx(delay_s)
 
 
 async def test_reads_are_bounded_in_the_smallest_window():

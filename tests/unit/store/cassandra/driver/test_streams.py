@@ -16,9 +16,9 @@ from cassandra.protocol import ExecuteMessage, OptionsMessage, OverloadedErrorMe
 
 from cqs.errors import OutcomeUnknown
 from cqs.store.cassandra.driver import streams
-from cqs.store.cassandra.driver.direct_write import Request
 from cqs.store.cassandra.driver.errors import translate_error
 from cqs.store.cassandra.driver.reactor import LoopConnection, build_connection_class
+from cqs.store.cassandra.driver.streams import Request
 from cqs.store.cassandra.statements import Kind
 from tests.unit.store.cassandra.driver.fake_node import FakeNode
 
