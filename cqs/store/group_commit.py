@@ -15,9 +15,9 @@ share the next.
 """
 
 import asyncio
-import time
 from collections import deque
 from collections.abc import Callable, Sequence
+from time import perf_counter_ns
 from typing import Protocol
 
 import structlog
@@ -77,121 +77,87 @@ class GroupCommit[Job, Result]:
         self._jobs_max = jobs_max
         self._commit_weight_max = commit_weight_max
         self._pending_weight_max = pending_weight_max
+        self.count = 0
+        """How many commits have ended."""
         self._queue: deque[_Entry[Job, Result]] = deque()
+        self._waiting: deque[_Entry[Job, Result]] = deque()
+        """The jobs that are not accepted yet, since too much is pending."""
         self._batch: list[_Entry[Job, Result]] = []
-        self._given_ns = 0
-        self._is_scheduled = False
+        self._given_ns = self._pending_weight = 0
         self._is_closing = False
-        self._pending_weight = 0
-        self._waiters: deque[tuple[asyncio.Future[None], int]] = deque()
-        self._idle = asyncio.Event()
-        self._idle.set()
+        self._closed_idle = asyncio.Event()
         self._loop: asyncio.AbstractEventLoop
 
     @property
     def busy_s(self) -> float:
         """How long the current batch has been with the executor; 0 = there is none."""
-        return (time.perf_counter_ns() - self._given_ns) / 1e9 if self._batch else 0.0
+        return (perf_counter_ns() - self._given_ns) / 1e9 if self._batch else 0.0
 
     async def open(self) -> None:
         """Starts the executor. Raises StoreUnavailable when it can't start."""
         self._loop = asyncio.get_running_loop()
         await self._executor.open()
 
-    async def submit(self, job: Job, weight: int = 1) -> Result:
-        """Runs the job in a coming batch, and returns its result or raises its error. Waits when too much is pending.
-        An accepted job is done even if the caller is cancelled. Raises StoreUnavailable when closed."""
+    def submit(self, job: Job, weight: int = 1) -> asyncio.Future[Result]:
+        """Runs the job in a coming batch, and returns the future of its result or error. While too much is pending, the
+        job waits to be accepted. An accepted job is done even if the future is cancelled. Raises StoreUnavailable when
+        closed."""
         if self._is_closing:
             raise StoreUnavailable(CLOSED)
-        if self._waiters or not self._has_room(weight):
-            await self._wait_for_room(weight)
-        else:
-            self._pending_weight += weight
         future: asyncio.Future[Result] = self._loop.create_future()
-        self._accept(job, future, weight)
-        return await future
+        entry = job, future, weight, perf_counter_ns()
+        if not (self._batch or self._queue):
+            self._loop.call_soon(self._begin)
+        elif self._waiting or self._pending_weight + weight > self._pending_weight_max:
+            self._waiting.append(entry)
+            return future
+        self._pending_weight += weight
+        self._queue.append(entry)
+        return future
 
     def post(self, job: Job, weight: int = 1) -> None:
         """Accepts the job at once, without waiting for it. Errors are logged. Ignored when closed."""
         if not self._is_closing:
+            if not (self._batch or self._queue):
+                self._loop.call_soon(self._begin)
             self._pending_weight += weight
-            self._accept(job, None, weight)
+            self._queue.append((job, None, weight, perf_counter_ns()))
 
     async def close(self) -> None:
         """Completes accepted jobs, then closes the executor. Idempotent."""
         self._is_closing = True
         self._executor.hurry()
-        while self._waiters:
-            turn, _ = self._waiters.popleft()
-            if not turn.done():
-                turn.set_exception(StoreUnavailable(CLOSED))
-        await self._idle.wait()
+        while self._waiting:
+            if (future := self._waiting.popleft()[1]) and not future.done():
+                future.set_exception(StoreUnavailable(CLOSED))
+        if self._batch or self._queue:
+            await self._closed_idle.wait()
         await self._executor.close()
 
-    def _has_room(self, weight: int) -> bool:
-        return not self._pending_weight or self._pending_weight + weight <= self._pending_weight_max
-
-    def _accept(self, job: Job, future: asyncio.Future[Result] | None, weight: int) -> None:
-        self._queue.append((job, future, weight, time.perf_counter_ns()))
-        if not self._batch and not self._is_scheduled:
-            self._is_scheduled = True
-            self._idle.clear()
-            self._loop.call_soon(self._begin)
-
-    async def _wait_for_room(self, weight: int) -> None:
-        turn: asyncio.Future[None] = self._loop.create_future()
-        self._waiters.append((turn, weight))
-        try:
-            await turn
-        except asyncio.CancelledError:
-            if turn.done() and not turn.cancelled():
-                self._pending_weight -= weight
-            self._admit()
-            raise
-        if self._is_closing:
-            self._pending_weight -= weight
-            raise StoreUnavailable(CLOSED)
-
-    def _admit(self) -> None:
-        while self._waiters:
-            turn, weight = self._waiters[0]
-            if not turn.done() and not self._has_room(weight):
-                return
-            self._waiters.popleft()
-            if not turn.done():
-                self._pending_weight += weight
-                turn.set_result(None)
-
     def _begin(self) -> None:
-        self._is_scheduled = False
-        self._batch = self._collect()
-        self._given_ns = time.perf_counter_ns()
+        """Gives the executor the first jobs of the queue, as many as one commit may have."""
+        queue, batch, weight = self._queue, self._batch, 0
+        while queue and len(batch) < self._jobs_max:
+            weight += queue[0][2]
+            if batch and weight > self._commit_weight_max:
+                break
+            batch.append(queue.popleft())
+        self._given_ns = perf_counter_ns()
         try:
-            self._executor.give([entry[0] for entry in self._batch], self._done)
+            self._executor.give([entry[0] for entry in batch], self._done)
         except CqsError as error:
             _log.error("store_hand_failed", reason=str(error))
-            self._loop.call_soon(self._done, [error] * len(self._batch))
+            self._loop.call_soon(self._done, [error] * len(batch))
         except Exception as error:
             _log.exception("store_hand_failed")
             failure = StoreUnavailable(f"The store failed unexpectedly: {error}")
-            self._loop.call_soon(self._done, [failure] * len(self._batch))
+            self._loop.call_soon(self._done, [failure] * len(batch))
 
     def _done(self, results: Sequence[Result | Exception]) -> None:
+        """Gives each caller of the batch its result, and begins the next batch."""
         batch, self._batch = self._batch, []
-        took_ns = time.perf_counter_ns() - self._given_ns
-        waited_ns = self._given_ns - batch[0][3]
-        self._resolve(batch, results)
-        if self._waiters:
-            self._admit()
-        if self._queue and not self._is_scheduled:
-            self._begin()
-        elif not self._queue:
-            self._idle.set()
-        for observe in self.observers:
-            observe(len(batch), waited_ns, took_ns)
-
-    def _resolve(self, batch: list[_Entry[Job, Result]], results: Sequence[Result | Exception]) -> None:
-        """Gives each caller of the batch its result."""
+        waited_ns, took_ns = self._given_ns - batch[0][3], perf_counter_ns() - self._given_ns
+        self.count += 1
         for (job, future, weight, _), result in zip(batch, results, strict=True):
             self._pending_weight -= weight
             if isinstance(result, Exception):
@@ -201,13 +167,22 @@ class GroupCommit[Job, Result]:
                     future.set_exception(result)
             elif future is not None and not future.done():
                 future.set_result(result)
+        if self._waiting:
+            self._accept_waiting()
+        if self._queue:
+            self._begin()
+        elif self._is_closing:
+            self._closed_idle.set()
+        for observe in self.observers:
+            observe(len(batch), waited_ns, took_ns)
 
-    def _collect(self) -> list[_Entry[Job, Result]]:
-        batch = [self._queue.popleft()]
-        weight = batch[0][2]
-        while self._queue and len(batch) < self._jobs_max:
-            weight += self._queue[0][2]
-            if weight > self._commit_weight_max:
-                break
-            batch.append(self._queue.popleft())
-        return batch
+    def _accept_waiting(self) -> None:
+        """Accepts the waiting jobs for which there is room, and drops those whose callers have left."""
+        while self._waiting:
+            job, future, weight, _ = self._waiting[0]
+            if not (future and future.done()):
+                if self._queue and self._pending_weight + weight > self._pending_weight_max:
+                    return
+                self._pending_weight += weight
+                self._queue.append((job, future, weight, perf_counter_ns()))
+            self._waiting.popleft()

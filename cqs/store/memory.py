@@ -7,10 +7,10 @@ restart a server on them.
 
 import os
 from collections import OrderedDict
-from collections.abc import AsyncGenerator, AsyncIterator, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Sequence
 from itertools import islice
 
-from sortedcontainers import SortedDict
+from sortedcontainers import SortedList
 
 from cqs.errors import StoreUnavailable
 from cqs.model import ids
@@ -38,6 +38,36 @@ from cqs.store.tombstones import Tombstones
 from cqs.util.clock import Clock
 
 SCAN_PAGE = 1_000
+UNSORTED_MAX = 1_000
+
+
+class _Messages(dict[int, Message]):
+    """Holds one shard's messages by address. An address is sorted only when a scan needs it, or UNSORTED_MAX wait for
+    that, so a message that is soon deleted costs no sorting."""
+
+    def __init__(self) -> None:
+        self._sorted = SortedList()
+        self._unsorted: set[int] = set()
+
+    def add(self, messages: Iterable[Message]) -> None:
+        for message in messages:
+            if message.address not in self:
+                self[message.address] = message
+                self._unsorted.add(message.address)
+        if len(self._unsorted) >= UNSORTED_MAX:
+            self._sort()
+
+    def remove(self, address: int) -> None:
+        del self[address]
+        (self._unsorted if address in self._unsorted else self._sorted).remove(address)
+
+    def read_range(self, start: int, end: int, limit: int) -> list[Message]:
+        self._sort()
+        return [self[address] for address in islice(self._sorted.irange(start, end - 1), limit)]
+
+    def _sort(self) -> None:
+        self._sorted.update(self._unsorted)
+        self._unsorted.clear()
 
 
 class MemoryStore:
@@ -51,7 +81,7 @@ class MemoryStore:
         self.damage = Damage()
         self._is_open = False
         self._secret = os.urandom(32)
-        self._messages: dict[int, SortedDict[int, Message]] = {}
+        self._messages: dict[int, _Messages] = {}
         self._leases: dict[int, Lease] = {}
         self._tombstones = Tombstones()
         self._claims = Claims(clock, self._find_stored)
@@ -90,8 +120,8 @@ class MemoryStore:
         self._insert(queue, messages)
         if queue.settings.is_fifo:
             self._claims.confirm([message.address for message in messages])
-        elif row := self.recent_sends.begin([(queue, messages)]):
-            self.recent_sends.confirm(row)
+        else:
+            self.recent_sends.confirm(self.recent_sends.begin([(queue, messages)]))
 
     async def append_all(self, parts: Sequence[tuple[Queue, Sequence[Message]]]) -> None:
         for queue, messages in parts:
@@ -103,11 +133,9 @@ class MemoryStore:
 
     def _insert(self, queue: Queue, messages: Sequence[Message]) -> None:
         if (held := self._messages.get(queue.storage_id)) is None:
-            held = self._messages[queue.storage_id] = SortedDict()
-        for message in messages:
-            if message.address not in held and message.address not in self._tombstones:
-                held[message.address] = message
-                self._highest = max(self._highest, message.address)
+            held = self._messages[queue.storage_id] = _Messages()
+        held.add(living := self._tombstones.exclude(messages))
+        self._highest = max([self._highest, *[message.address for message in living]])
 
     async def claim(self, queue: Queue, wanted: Sequence[Wanted], window_ms: int) -> list[Claim]:
         return (await self.claim_all([(queue, wanted)], window_ms))[0]
@@ -136,9 +164,10 @@ class MemoryStore:
         self._delete(queue, addresses)
 
     def _delete(self, queue: Queue, addresses: Sequence[int]) -> None:
-        held = self._messages.get(queue.storage_id, {})
+        held = self._messages.get(queue.storage_id)
         for address in addresses:
-            if held.pop(address, None) is not None:
+            if held and address in held:
+                held.remove(address)
                 self._leases.pop(address, None)
         self._tombstones.add(addresses)
 
@@ -171,7 +200,7 @@ class MemoryStore:
 
     def _read_range(self, queue: Queue, start: int, end: int, limit: int) -> list[Message]:
         held = self._messages.get(queue.storage_id)
-        return [held[address] for address in islice(held.irange(start, end - 1), limit)] if held else []
+        return held.read_range(start, end, limit) if held else []
 
     async def scan(
         self, queue: Queue, start: int = 0, end: int = ids.END, *, has_leases: bool = True

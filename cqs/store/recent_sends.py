@@ -6,6 +6,8 @@ position is the number of bytes that the log had taken with it, so the newest BY
 
     record    key (16) │ queue uid and generation (8) │ shard (2) │ attempt (1) │ n (1) │ address (16) │ origin (n)
 
+A record is found by its first two fields. They leave out the shard, since a retry may be routed to another.
+
 In memory the records stay packed, at a quarter of the size of a dictionary. The log is cut into segments, which are
 dropped whole. All other work is left to the next retry, and done once: it sorts new records into buckets by the key's
 first byte, and reads the rows of earlier runs and of appends with an unknown outcome.
@@ -20,6 +22,7 @@ from itertools import islice
 from typing import NamedTuple
 
 import structlog
+from msgspec.structs import replace
 
 from cqs.errors import CqsError, StoreUnavailable
 from cqs.model import ids
@@ -80,7 +83,7 @@ class RecentSends:
         """`read_rows(start, end, is_in_doubt)` returns the records of the rows with start < position ≤ end. If they are
         in doubt, it first waits for the accepted writes: the append of a caller who has left may be under way."""
         self._clock, self._read_rows = clock, read_rows
-        self._segments: defaultdict[int, _Segment] = defaultdict(_Segment)
+        self._segments: dict[int, _Segment] = {}
         self._end = self._resumed_at = 0
         self._unread: list[tuple[int, int]] = []
         self._reading = asyncio.Lock()
@@ -104,41 +107,46 @@ class RecentSends:
 
     def begin(self, parts: Parts) -> SendRow | None:
         """Returns the row to commit with these messages, if they need one. Pass it to `confirm` or `fail` later."""
-        records = _encode(parts)
-        if not records:
+        packed = []
+        for queue, messages in parts:
+            scope = queue.uid << GENERATION_BITS | queue.generation
+            for message in messages:
+                if (call := message.invocation) is not None:
+                    origin = call.origin.to_bytes(_ADDRESS_BYTES) if call.origin else b""
+                    address = message.address.to_bytes(_ADDRESS_BYTES)
+                    packed.append(_RECORD.pack(call.key, scope, queue.shard, call.attempt, len(origin), address) + origin)
+        if not packed:
             return None
+        records = b"".join(packed)
         self._end += len(records)
         return self._end, self._clock.now_ms(), records
 
-    def confirm(self, row: SendRow) -> None:
+    def confirm(self, row: SendRow | None) -> None:
         """Adds the records of a row that is durable."""
+        if row is None:
+            return
         position, at_ms, records = row
-        pages = self._open_segment(position, at_ms).unsorted
+        segment = self._segments.get(position // SEGMENT_BYTES) or self._add_segment(position)
+        segment.written_ms, pages = at_ms, segment.unsorted
         if pages and len(pages[-1]) < PAGE_BYTES:
             pages[-1] += records
         else:
             pages.append(bytearray(records))
 
-    def _open_segment(self, position: int, now_ms: int) -> _Segment:
-        if (number := position // SEGMENT_BYTES) not in self._segments:
-            self.forget_old()
-        segment = self._segments[number]
-        segment.written_ms = now_ms
-        return segment
+    def _add_segment(self, position: int) -> _Segment:
+        self.forget_old()
+        return self._segments.setdefault(position // SEGMENT_BYTES, _Segment())
 
-    def fail(self, row: SendRow, error: BaseException) -> None:
+    def fail(self, row: SendRow | None, error: BaseException) -> None:
         """Has the row looked for in the store, unless the error says that it is not there."""
-        if not isinstance(error, StoreUnavailable):
+        if row is not None and not isinstance(error, StoreUnavailable):
             position, _, records = row
             self._unread.append((position - len(records), position))
 
     def add_failed(self, parts: Parts) -> None:
         """Notes the first attempts among these messages, whose send failed. If another call has the same key, their
         retries must not be answered with its message."""
-        first = [(queue, [m for m in own if m.invocation and not m.invocation.is_repeat]) for queue, own in parts]
-        if records := _encode(first, is_failed=True):
-            self._end += len(records)
-            self.confirm((self._end, self._clock.now_ms(), records))
+        self.confirm(self.begin([(queue, list(_mark_failed(messages))) for queue, messages in parts]))
 
     def forget_old(self) -> None:
         """Drops the segments that are older than the window, or begin beyond BYTES_MAX."""
@@ -174,13 +182,16 @@ class RecentSends:
                     self._unread.remove(wanted)
                     if page_start > max(start, self.start):
                         self._unread.append((start, page_start))
-                    self._open_segment(end, self._clock.now_ms()).sort(b"".join(found))
+                    segment = self._segments.get(end // SEGMENT_BYTES) or self._add_segment(end)
+                    segment.written_ms = self._clock.now_ms()
+                    segment.sort(b"".join(found))
 
     def find(self, queue: Queue, invocation: Invocation) -> StoredSend | None:
         """Returns the message that another attempt at this call stored in the queue, since its last purge and within
         the window. Two attempts with one key and one number are two calls: then nothing tells which is meant, and the
         result is None."""
-        matches = list(islice(self._search(_PREFIX.pack(invocation.key, _get_scope(queue))), MATCHES_MAX + 1))
+        prefix = _PREFIX.pack(invocation.key, queue.uid << GENERATION_BITS | queue.generation)
+        matches = list(islice(self._search(prefix), MATCHES_MAX + 1))
         addresses = {invocation.attempt: 0}
         for one in matches:
             if addresses.setdefault(max(one.attempt, 1), one.address) != one.address:
@@ -201,19 +212,7 @@ class RecentSends:
                 yield StoredSend(shard, attempt, int.from_bytes(address), origin)
 
 
-def _get_scope(queue: Queue) -> int:
-    """Identifies the queue between two purges. It leaves out the shard, since a retry may be routed to another."""
-    return queue.uid << GENERATION_BITS | queue.generation
-
-
-def _encode(parts: Iterable[tuple[Queue, Sequence[Message]]], *, is_failed: bool = False) -> bytes:
-    records, pack = [], _RECORD.pack
-    for queue, messages in parts:
-        scope, shard = _get_scope(queue), queue.shard
-        for message in messages:
-            if (call := message.invocation) is not None:
-                attempt, address = _FAILED if is_failed else call.attempt, message.address.to_bytes(_ADDRESS_BYTES)
-                records.append(pack(call.key, scope, shard, attempt, call.origin and _ADDRESS_BYTES, address))
-                if call.origin:
-                    records.append(call.origin.to_bytes(_ADDRESS_BYTES))
-    return b"".join(records)
+def _mark_failed(messages: Iterable[Message]) -> Iterator[Message]:
+    for message in messages:
+        if (call := message.invocation) and not call.is_repeat:
+            yield replace(message, invocation=replace(call, attempt=_FAILED))

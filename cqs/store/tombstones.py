@@ -5,9 +5,15 @@ received and deleted. The row is gone by then, so only memory can tell. Two sets
 becomes the old one, and the previous old one is dropped; no order is kept and nothing is evicted one by one.
 """
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
+from typing import Protocol
 
 TOMBSTONES_MAX = 65_536
+
+
+class _Addressed(Protocol):
+    @property
+    def address(self) -> int: ...
 
 
 class Tombstones:
@@ -22,6 +28,10 @@ class Tombstones:
 
     def __contains__(self, address: int) -> bool:
         return address <= self._highest and (address in self._young or address in self._old)
+
+    def exclude[T: _Addressed](self, items: Iterable[T]) -> list[T]:
+        """Returns the messages, or leases, whose addresses have not been deleted."""
+        return [one for one in items if one.address > self._highest or one.address not in self]
 
     def add(self, addresses: Collection[int]) -> None:
         self._highest = max([self._highest, *addresses])

@@ -19,15 +19,13 @@ import site
 import socket
 import subprocess
 import sys
-from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import cqs
-from cqs.util.frames import framed, take_frames
+from cqs.util.frames import FrameLink
 
-_READ_BYTES = 1 << 18
 _SEND_BUFFER_BYTES = 4 << 20
 _started_ahead: dict[str, tuple[subprocess.Popen[bytes], socket.socket]] = {}
 
@@ -86,7 +84,7 @@ def _discard(process: subprocess.Popen[bytes], link: socket.socket) -> None:
     process.wait()
 
 
-class Child:
+class Child(FrameLink):
     """Runs a Python module as a child process, and exchanges frames with it over a socket. Belongs to the running event
     loop."""
 
@@ -100,56 +98,27 @@ class Child:
         drained: Callable[[], None] = lambda: None,
         pass_fds: Sequence[int] = (),
     ) -> None:
-        """Starts the child. `on_frame` is called with the data of each received frame; `ended` once with the exit code,
-        unless it was closed; `drained` when a frame that had to wait has been written completely. Raises OSError."""
-        self._on_frame = on_frame
+        """Starts the child. `ended` is called once with its exit code, unless it was closed. Raises OSError."""
         self._ended = ended
-        self._drained = drained
-        self._in = bytearray()
-        self._out: deque[memoryview] = deque()
         if (ahead := _started_ahead.pop(module, None)) is None:
-            self._process, self._link = _start(module, arguments, pass_fds)
+            self._process, link = _start(module, arguments, pass_fds)
         else:
-            self._process, self._link = ahead
+            self._process, link = ahead
             try:
-                socket.send_fds(self._link, [b"\0".join(map(os.fsencode, arguments))], pass_fds)
+                socket.send_fds(link, [b"\0".join(map(os.fsencode, arguments))], pass_fds)
             except OSError:  # It died, or can't get the descriptors.
                 _discard(*ahead)
-                self._process, self._link = _start(module, arguments, pass_fds)
-        self._loop = asyncio.get_running_loop()
-        self._loop.add_reader(self._link.fileno(), self._receive)
+                self._process, link = _start(module, arguments, pass_fds)
+        super().__init__(asyncio.get_running_loop(), link, on_frame, drained, self._on_end)
 
     @property
     def pid(self) -> int:
         return self._process.pid
 
-    @property
-    def is_behind(self) -> bool:
-        """Whether some sent data still waits for room in the socket."""
-        return bool(self._out)
-
-    def send(self, data: bytes) -> None:
-        """Sends the data as one frame. What the socket does not take at once is written later, without another copy:
-        once a part of a frame is on its way, the rest can't fail for lack of memory, and the next frame can't be taken
-        for it. Data sent to a dead child is lost."""
-        frame = memoryview(framed(data))
-        if self._out:
-            self._out.append(frame)
-            return
-        try:
-            sent = self._link.send(frame)
-        except BlockingIOError:
-            sent = 0
-        except OSError:
-            return  # it died; the reader sees the end of the stream
-        if sent < len(frame):
-            self._out.append(frame[sent:])
-            self._loop.add_writer(self._link.fileno(), self._send_more)
-
     async def close(self, wait_s_max: float) -> None:
         """Closes the socket and waits for the child to exit; kills it after `wait_s_max`. Raises
         subprocess.TimeoutExpired if even that fails."""
-        self._close_socket()
+        self.close_socket()
         try:
             await asyncio.to_thread(self._process.wait, wait_s_max)
         except subprocess.TimeoutExpired:
@@ -160,40 +129,6 @@ class Child:
         """Kills the child; `ended` is called soon after."""
         self._process.kill()
 
-    def _send_more(self) -> None:
-        try:
-            left = self._out[0][self._link.send(self._out[0]) :]
-            if left:
-                self._out[0] = left
-            else:
-                self._out.popleft()
-        except BlockingIOError:
-            return
-        except OSError:
-            self._out.clear()
-        if not self._out:
-            self._loop.remove_writer(self._link.fileno())
-            self._drained()
-
-    def _receive(self) -> None:
-        try:
-            data = self._link.recv(_READ_BYTES)
-        except BlockingIOError:
-            return
-        except OSError:
-            data = b""
-        if not data:
-            self._close_socket()
-            self._process.kill()
-            self._ended(self._process.wait())
-            return
-        self._in += data
-        for frame in take_frames(self._in):
-            self._on_frame(frame)
-
-    def _close_socket(self) -> None:
-        self._loop.remove_reader(self._link.fileno())
-        self._loop.remove_writer(self._link.fileno())
-        self._link.close()
-        self._in.clear()
-        self._out.clear()
+    def _on_end(self) -> None:
+        self._process.kill()
+        self._ended(self._process.wait())

@@ -1,8 +1,16 @@
 """Framing between the server and its child processes: the length of the data, then the data. Both ends run the same
 program on the same Python, so nothing is versioned or checked."""
 
+import socket
 import struct
+from collections import deque
+from collections.abc import Callable
+from typing import TYPE_CHECKING
 
+if TYPE_CHECKING:  # A child starts sooner without asyncio.
+    from asyncio import AbstractEventLoop
+
+_READ_BYTES = 1 << 18
 _LENGTH = struct.Struct("<Q")
 
 
@@ -24,3 +32,84 @@ def take_frames(held: bytearray) -> list[bytes]:
         taken.append(bytes(held[begins:start]))
     del held[:start]
     return taken
+
+
+class FrameLink:
+    """Exchanges frames over a non-blocking socket. Belongs to one event loop."""
+
+    def __init__(
+        self,
+        loop: AbstractEventLoop,
+        link: socket.socket,
+        on_frame: Callable[[bytes], None],
+        drained: Callable[[], None],
+        closed: Callable[[], None],
+    ) -> None:
+        """`on_frame` is called with the data of each received frame, `drained` when the frames that had to wait have
+        been written, and `closed` when the other end has closed."""
+        self._loop, self._link = loop, link
+        self._on_frame, self._drained, self._closed = on_frame, drained, closed
+        self._in = bytearray()
+        self._out: deque[memoryview] = deque()
+        loop.add_reader(link.fileno(), self._receive)
+
+    @property
+    def is_behind(self) -> bool:
+        """Whether some sent data still waits for room in the socket."""
+        return bool(self._out)
+
+    def send(self, data: bytes) -> None:
+        """Sends the data as one frame. What the socket does not take at once is written later, without another copy:
+        once a part of a frame is on its way, the rest can't fail for lack of memory, and the next frame can't be taken
+        for it. Data sent to a closed socket is lost."""
+        frame = memoryview(_LENGTH.pack(len(data)) + data)
+        if self._out:
+            self._out.append(frame)
+            return
+        try:
+            sent = self._link.send(frame)
+        except BlockingIOError:
+            sent = 0
+        except OSError:
+            return  # the reader sees the end of the stream
+        if sent < len(frame):
+            self._out.append(frame[sent:])
+            self._loop.add_writer(self._link.fileno(), self._send_more)
+
+    def close_socket(self) -> None:
+        self._loop.remove_reader(self._link.fileno())
+        self._loop.remove_writer(self._link.fileno())
+        self._link.close()
+        self._in.clear()
+        self._out.clear()
+
+    def _send_more(self) -> None:
+        try:
+            left = self._out[0][self._link.send(self._out[0]) :]
+            if left:
+                self._out[0] = left
+            else:
+                self._out.popleft()
+        except BlockingIOError:
+            return
+        except OSError:
+            self._out.clear()
+        if not self._out:
+            self._loop.remove_writer(self._link.fileno())
+            self._drained()
+
+    def _receive(self) -> None:
+        try:
+            data = self._link.recv(_READ_BYTES)
+        except BlockingIOError:
+            return
+        except OSError:
+            data = b""
+        if not data:
+            self.close_socket()
+            self._closed()
+            return
+        self._in += data
+        for frame in take_frames(self._in):
+            self._on_frame(frame)
+

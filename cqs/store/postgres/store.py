@@ -7,7 +7,7 @@ are kept in memory and written with their messages.
 
 import asyncio
 import random
-from collections.abc import AsyncGenerator, AsyncIterator, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Coroutine, Sequence
 from contextlib import suppress
 from typing import Any, cast
 
@@ -220,11 +220,11 @@ class PostgresStore(PostgresCatalog):
     async def _write(self, function: str, *values: object) -> Rows:
         return cast(Rows, await self._submit(Call(function, values), _ROW_WEIGHT))
 
-    async def _submit(self, job: Job, weight: int) -> object:
+    def _submit(self, job: Job, weight: int) -> asyncio.Future[object]:
         self._check()
         if type(job) is not Call:
             self._nonempty = None
-        return await self.commits.submit(job, weight)
+        return self.commits.submit(job, weight)
 
     def _retire(self, queue: Queue, *, is_dropped: bool) -> None:
         self.maintenance.sweep(shard.storage_id for shard in queue.list_shards())
@@ -241,17 +241,15 @@ class PostgresStore(PostgresCatalog):
         key = max((await self._find_nonempty()).values(), default=None)
         return 0 if key is None else ids.pack(key + 1, 0) - 1
 
-    async def append(self, queue: Queue, messages: Sequence[Message]) -> None:
-        await self.append_all([(queue, messages)])
+    def append(self, queue: Queue, messages: Sequence[Message]) -> Coroutine[object, None, None]:
+        return self.append_all([(queue, messages)])
 
     async def append_all(self, parts: Sequence[tuple[Queue, Sequence[Message]]]) -> None:
         if parts and parts[0][0].settings.is_fifo:
             await self._append_claimed(parts, [one.address for _, messages in parts for one in messages])
             return
         found = [row for queue, messages in parts for row in encode(queue.storage_id, messages)]
-        if (row := self.recent_sends.begin(parts)) is None:
-            await self._submit(Append(found), _weigh(found))
-            return
+        row = self.recent_sends.begin(parts)
         try:
             await self._submit(Append(found, sends=row if self._has_sends else None), _weigh(found))
         except BaseException as error:
@@ -306,8 +304,8 @@ class PostgresStore(PostgresCatalog):
             found.update(ids.pack(row[0], row[1]) for row in page if row[2] == storage_id)
         return found.intersection(addresses)
 
-    async def delete(self, queue: Queue, addresses: Sequence[int]) -> None:
-        await self.delete_all([(queue, addresses)])
+    def delete(self, queue: Queue, addresses: Sequence[int]) -> Coroutine[object, None, None]:
+        return self.delete_all([(queue, addresses)])
 
     async def delete_all(self, parts: Sequence[tuple[Queue, Sequence[int]]]) -> None:
         weight = 0

@@ -53,8 +53,7 @@ class Plan:
             encoded = [
                 rows.encode(storage_id, message)
                 for storage_id, messages in job.parts
-                for message in messages
-                if message.address not in tombstones
+                for message in tombstones.exclude(messages)
             ]
         except (UnicodeEncodeError, OverflowError) as error:
             failure = StoreUnavailable(f"A message can't be stored: {error}.")

@@ -49,8 +49,7 @@ def forget(expired: Expired, connection: sqlite3.Connection) -> None:
 
 def delete_claims(keys: Sequence[int], connection: sqlite3.Connection) -> None:
     """Deletes the claims with these ids."""
-    for _ in sql.over_ids(connection, "DELETE FROM claims WHERE id IN", keys):
-        pass
+    sql.delete(connection, "DELETE FROM claims WHERE id IN", keys)
 
 
 def delete_gone_sequences(connection: sqlite3.Connection) -> None:

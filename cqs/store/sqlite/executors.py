@@ -23,7 +23,7 @@ from cqs.store.group_commit import Executor, GroupCommit
 from cqs.store.interface import Move
 from cqs.store.sqlite.disk_reserve import DiskReserve
 from cqs.store.sqlite.errors import primary_code
-from cqs.store.sqlite.jobs import Job, Relocate, Work, run_batch
+from cqs.store.sqlite.jobs import Job, Relocate, WalAlarm, Work, run_batch
 from cqs.store.sqlite.reader import Query, ReadBodies, Reader, ReadJob
 from cqs.store.sqlite.schema import connect
 from cqs.store.sqlite.writer import Writer
@@ -75,6 +75,8 @@ READS_PENDING_WEIGHT_MAX = 1 << 30
 
 class WriterState(Protocol):
     """Shows the writer's state after its last commit. Any thread may read it."""
+
+    wal_alarm: WalAlarm | None
 
     @property
     def wal_pages(self) -> int:

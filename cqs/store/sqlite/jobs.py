@@ -84,6 +84,13 @@ class Trim(msgspec.Struct, frozen=True):
 Job = Append | Delete | Leases | Work | Relocate | Checkpoint | Trim
 
 
+class WalAlarm(msgspec.Struct, frozen=True):
+    """Asks the writer to call `ring`, in any thread, after each commit that leaves this many pages in the WAL."""
+
+    pages: int
+    ring: Callable[[], object]
+
+
 def run_batch[AnyJob, Result](
     run: Callable[[Sequence[AnyJob]], Sequence[Result | Exception]], jobs: Sequence[AnyJob], report: Callable[[], None]
 ) -> Sequence[Result | Exception]:

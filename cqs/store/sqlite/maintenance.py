@@ -31,7 +31,7 @@ from cqs.store.sqlite.data_dir import measure_wal
 from cqs.store.sqlite.dedup import delete_claims, delete_gone_sequences
 from cqs.store.sqlite.errors import translate_error
 from cqs.store.sqlite.executors import Executors
-from cqs.store.sqlite.jobs import Checkpoint, Trim, Work
+from cqs.store.sqlite.jobs import Checkpoint, Trim, WalAlarm, Work
 from cqs.store.sqlite.scans import find_garbage
 from cqs.store.sqlite.schema import PAGE_BYTES
 from cqs.util.clock import Clock
@@ -51,7 +51,7 @@ SPARE_PAGES_MAX = 512
 
 class Maintenance:
     """Checkpoints the WAL, deletes garbage and shrinks the file. It runs as one task of the event loop between `start`
-    and `stop`; woken by `commit_done` and `sweep`."""
+    and `stop`; a full WAL and `sweep` wake it."""
 
     def __init__(self, executors: Executors, recent_sends: RecentSends, clock: Clock) -> None:
         self._executors, self._recent_sends, self._clock = executors, recent_sends, clock
@@ -61,7 +61,7 @@ class Maintenance:
         self._gone_claims: Sequence[int] = ()
         self._has_leftovers = True
         self._free_to_leave: int | None = None
-        self._commits, self._counted_since_s = 0, clock.monotonic_s()
+        self._commits_before, self._counted_since_s = executors.commits.count, clock.monotonic_s()
         self._wake = asyncio.Event()
         self._rest = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
@@ -71,6 +71,8 @@ class Maintenance:
         messages. `gone_claims` has the ids of the deduplication claims that they have left."""
         self._garbage.update(garbage)
         self._gone_claims = gone_claims
+        wake_up = partial(asyncio.get_running_loop().call_soon_threadsafe, self._wake_up)
+        self._writer.wal_alarm = WalAlarm(WAL_PAGES_MAX, wake_up)
         self._task = self.build_loop().start()
 
     def build_loop(self) -> Loop:
@@ -86,19 +88,15 @@ class Maintenance:
             self._task = None
         await asyncio.to_thread(self._thread.shutdown)
 
-    def commit_done(self, jobs: int, waited_ns: int, took_ns: int) -> None:
-        """Wakes the task when the WAL is due for a checkpoint. The group commit calls it after each commit."""
-        self._commits += 1
-        if self._writer.wal_pages >= WAL_PAGES_MAX and not self._wake.is_set():
-            self._rest.clear()
-            self._wake.set()
+    def _wake_up(self) -> None:
+        self._rest.clear()
+        self._wake.set()
 
     def sweep(self, storage_ids: Sequence[int]) -> None:
         """Schedules the deletion of all messages of these storage ids."""
         if storage_ids:
             self._garbage.update(storage_ids)
-            self._rest.clear()
-            self._wake.set()
+            self._wake_up()
 
     async def rest(self) -> None:
         """Waits until no maintenance is left to do."""
@@ -134,7 +132,8 @@ class Maintenance:
         now_s = self._clock.monotonic_s()
         if now_s - self._counted_since_s < QUIET_S:
             return False
-        commits, self._commits, self._counted_since_s = self._commits, 0, now_s
+        commits = self._executors.commits.count - self._commits_before
+        self._commits_before, self._counted_since_s = self._executors.commits.count, now_s
         return commits <= QUIET_COMMITS_MAX
 
     async def _release_space(self) -> None:
@@ -245,10 +244,7 @@ def _free_pages(connection: sqlite3.Connection) -> int:
 
 def _delete(storage_ids: Sequence[int], keys: Sequence[int], connection: sqlite3.Connection) -> None:
     marks = ",".join("?" * len(storage_ids))
-    for _ in sql.over_ids(
-        connection, f"DELETE FROM messages WHERE +queue IN ({marks}) AND id IN", keys, first=storage_ids
-    ):
-        pass
+    sql.delete(connection, f"DELETE FROM messages WHERE +queue IN ({marks}) AND id IN", keys, storage_ids)
     _delete_leases(keys, connection)
 
 
@@ -258,5 +254,4 @@ def _orphaned_leases(connection: sqlite3.Connection) -> list[int]:
 
 
 def _delete_leases(keys: Sequence[int], connection: sqlite3.Connection) -> None:
-    for _ in sql.over_ids(connection, "DELETE FROM leases WHERE id IN", keys):
-        pass
+    sql.delete(connection, "DELETE FROM leases WHERE id IN", keys)

@@ -56,6 +56,12 @@ def over_ids(
         yield connection.execute(_write_list(before, count, after), (*first, *chunk))
 
 
+def delete(connection: sqlite3.Connection, before: str, keys: Sequence[int], first: Iterable[Value] = ()) -> None:
+    """Runs a DELETE for all the row ids, as `over_ids` does."""
+    for _ in over_ids(connection, before, keys, first=first):
+        pass
+
+
 def present(connection: sqlite3.Connection, table: str, storage_id: int, addresses: Sequence[int]) -> set[int]:
     """Returns which of the addresses (message ids) have a row of this storage id in `table`, which is "messages" or
     "claims"."""

@@ -7,7 +7,7 @@ leases that are not written yet.
 
 import asyncio
 import sqlite3
-from collections.abc import AsyncGenerator, AsyncIterator, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Coroutine, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -22,7 +22,7 @@ from cqs.model.queue import GENERATION_BITS, Queue, QueueName
 from cqs.model.topic import Topic, TopicName
 from cqs.store.damage import Damage, Damaged
 from cqs.store.dedup import Claims
-from cqs.store.group_commit import CLOSED
+from cqs.store.group_commit import CLOSED, GroupCommit
 from cqs.store.interface import Claim, ClockState, Lease, Move, MoveTask, Stored, Wanted
 from cqs.store.lease_buffer import LeaseBuffer
 from cqs.store.recent_sends import RecentSends
@@ -30,7 +30,7 @@ from cqs.store.sqlite import catalog, dedup, reader, scans, schema, sends, sql, 
 from cqs.store.sqlite.data_dir import DataDirectory
 from cqs.store.sqlite.errors import translate_error
 from cqs.store.sqlite.executors import Executors
-from cqs.store.sqlite.jobs import Append, Delete, Leases, Work
+from cqs.store.sqlite.jobs import Append, Delete, Job, Leases, Work
 from cqs.store.sqlite.maintenance import Maintenance
 from cqs.util.clock import Clock
 
@@ -56,14 +56,15 @@ class SqliteStore:
         self._nonempty: list[int] | None = None
         self._secret = b""
         self.damage = Damage()
-        self._is_open = False
+        self._commits: GroupCommit[Job, object] | None = None
+        """The writer's group commit while the store is open, and otherwise None."""
         self._executors: Executors | None = None
         self._maintenance: Maintenance | None = None
 
     @property
     def executors(self) -> Executors:
         """The file's writer and reader. Raises StoreUnavailable when the store is closed."""
-        if not self._is_open or self._executors is None:
+        if self._commits is None or self._executors is None:
             raise StoreUnavailable(CLOSED)
         return self._executors
 
@@ -84,7 +85,7 @@ class SqliteStore:
             if isinstance(error, sqlite3.Error):
                 raise translate_error(error, self._folder.file) from error
             raise
-        self._is_open = True
+        self._commits = self._executors.commits
 
     def _prepare(self, connection: sqlite3.Connection) -> None:
         schema.create_or_check(connection, self._folder.file)
@@ -103,13 +104,12 @@ class SqliteStore:
             self.recent_sends.resume(*await executors.read(sends.read_bounds))
         self._maintenance = Maintenance(executors, self.recent_sends, self._clock)
         self._maintenance.start(sequences.keys() - living, gone)
-        executors.commits.observers.append(self._maintenance.commit_done)
 
     async def close(self) -> None:
-        if not self._is_open or self._executors is None or self._maintenance is None:
+        if self._commits is None or self._executors is None or self._maintenance is None:
             return
         self._leases_soon.flush()
-        self._is_open = False
+        self._commits = None
         await self._maintenance.stop()
         await self._executors.close()
         self._claims.release_all()
@@ -130,23 +130,27 @@ class SqliteStore:
     async def highest_address(self) -> int:
         return await self.executors.read(reader.highest_address)
 
-    async def append(self, queue: Queue, messages: Sequence[Message]) -> None:
-        await self.append_all([(queue, messages)])
+    def append(self, queue: Queue, messages: Sequence[Message]) -> Coroutine[object, None, None]:
+        return self.append_all([(queue, messages)])
 
     async def append_all(self, parts: Sequence[tuple[Queue, Sequence[Message]]]) -> None:
-        by_id = [(queue.storage_id, messages) for queue, messages in parts]
-        weight = sum([self._prepare_append(messages) for _, messages in parts])
+        by_id, weight, self._nonempty = [], 0, None
+        for queue, messages in parts:
+            by_id.append((queue.storage_id, messages))
+            for message in messages:
+                weight += _ROW_WEIGHT + (message.weight if message.attributes else len(message.body))
         if parts and parts[0][0].settings.is_fifo:
             await self._append_claimed(by_id, [one.address for _, messages in parts for one in messages], weight)
-        elif (row := self.recent_sends.begin(parts)) is None:
-            await self.executors.commits.submit(Append(by_id), weight)
-        else:
-            try:
-                await self.executors.commits.submit(Append(by_id, (), row), weight)
-            except BaseException as error:
-                self.recent_sends.fail(row, error)
-                raise
-            self.recent_sends.confirm(row)
+            return
+        if self._commits is None:
+            raise StoreUnavailable(CLOSED)
+        row = self.recent_sends.begin(parts)
+        try:
+            await self._commits.submit(Append(by_id, (), row), weight)
+        except BaseException as error:
+            self.recent_sends.fail(row, error)
+            raise
+        self.recent_sends.confirm(row)
 
     async def _read_sends(self, start: int, end: int, is_in_doubt: bool) -> list[bytes]:
         if is_in_doubt:
@@ -155,14 +159,6 @@ class SqliteStore:
             return await self.executors.read(partial(sends.read, start, end))
         except Damaged:
             return []
-
-    def _prepare_append(self, messages: Sequence[Message]) -> int:
-        """Forgets which queues were empty at the start. Returns the weight of the messages."""
-        self._nonempty = None
-        weight = _ROW_WEIGHT * len(messages)
-        for message in messages:
-            weight += message.weight if message.attributes else len(message.body)
-        return weight
 
     async def confirm(self, queue: Queue, addresses: Sequence[int]) -> None:
         await self._append_claimed((), addresses, _ROW_WEIGHT * len(addresses))
@@ -201,15 +197,15 @@ class SqliteStore:
             await self.executors.commits.submit(Leases(()))
         return await self.executors.read(lambda db: sql.present(db, "claims", storage_id, addresses))
 
-    async def delete(self, queue: Queue, addresses: Sequence[int]) -> None:
-        await self.delete_all([(queue, addresses)])
+    def delete(self, queue: Queue, addresses: Sequence[int]) -> Coroutine[object, None, None]:
+        return self.delete_all([(queue, addresses)])
 
     async def delete_all(self, parts: Sequence[tuple[Queue, Sequence[int]]]) -> None:
-        commits, addresses = self.executors.commits, list[int]()
-        for _, part in parts:
-            addresses += part
+        if self._commits is None:
+            raise StoreUnavailable(CLOSED)
+        addresses = [address for _, part in parts for address in part]
         self._leases_soon.discard(addresses)
-        await commits.submit(Delete(addresses), _ROW_WEIGHT * len(addresses))
+        await self._commits.submit(Delete(addresses), _ROW_WEIGHT * len(addresses))
 
     async def move(self, source: Queue, target: Queue, moves: Sequence[Move]) -> list[Message]:
         executors, self._nonempty = self.executors, None
@@ -252,7 +248,7 @@ class SqliteStore:
         await commits.submit(Leases(leases), _ROW_WEIGHT * len(leases))
 
     def lease_soon(self, queue: Queue, leases: Sequence[Lease]) -> None:
-        if self._is_open:
+        if self._commits is not None:
             self._leases_soon.add(leases)
 
     def _post_leases(self, leases: list[Lease]) -> None:

@@ -29,7 +29,7 @@ from cqs.store.sqlite.batch import Plan, Result, count_bytes
 from cqs.store.sqlite.data_dir import identify_file
 from cqs.store.sqlite.disk_reserve import DiskReserve
 from cqs.store.sqlite.errors import DiskFull, full_text, gone_text, has_space, translate_error
-from cqs.store.sqlite.jobs import Append, Checkpoint, Delete, Job, Relocate, Trim, Work
+from cqs.store.sqlite.jobs import Append, Checkpoint, Delete, Job, Relocate, Trim, WalAlarm, Work
 from cqs.store.sqlite.schema import PAGE_BYTES, WAL_KEPT_BYTES, WAL_QUIET_BYTES
 from cqs.store.tombstones import Tombstones
 
@@ -75,7 +75,7 @@ class LeasedIds:
 
     def discard(self, keys: Iterable[int]) -> None:
         """Forgets ids once the deletion of their rows is committed."""
-        if self._ids is not None:
+        if self._ids:
             self._ids.difference_update(keys)
 
     def _bound(self) -> None:
@@ -99,6 +99,7 @@ class Writer:
         self.reserve.make()
         self.wal_pages = 0
         """Roughly how many pages were written to the WAL since it last started over."""
+        self.wal_alarm: WalAlarm | None = None
         self.failing = ""
         """Why the last write failed, or "". After a failed send, deletes that work do not clear it. Free space clears
         a full disk at the next checkpoint. After damage to the file, nothing clears it."""
@@ -132,6 +133,8 @@ class Writer:
                 self._look_for_room()
             elif isinstance(job, Trim):
                 results[place] = self._trim(job.pages)
+        if self.wal_alarm is not None and self.wal_pages >= self.wal_alarm.pages:
+            self.wal_alarm.ring()
         return results
 
     @property
@@ -236,18 +239,13 @@ class Writer:
         for address in addresses:
             by_tail.setdefault(ids.tail_of(address), []).append(ids.key_of(address))
         for tail, keys in by_tail.items():
-            for _ in sql.over_ids(self._db, "DELETE FROM messages WHERE tail = ? AND id IN", keys, first=(tail,)):
-                pass
-            leased = self._leased.among(keys)
-            if leased:
-                for _ in sql.over_ids(self._db, "DELETE FROM leases WHERE id IN", leased):
-                    pass
+            sql.delete(self._db, "DELETE FROM messages WHERE tail = ? AND id IN", keys, (tail,))
+            sql.delete(self._db, "DELETE FROM leases WHERE id IN", self._leased.among(keys))
 
     def _lease(self, leases: Sequence[Lease]) -> None:
         living = [
             (ids.key_of(one.address), one.hidden_until_ms, one.receive_count, one.first_receive_ms, one.receive_number)
-            for one in leases
-            if one.address not in self._tombstones
+            for one in self._tombstones.exclude(leases)
         ]
         self._leased.add([row[0] for row in living])
         sql.insert(self._db, _INSERT_LEASES, living, _NEWER_LEASE_WINS)

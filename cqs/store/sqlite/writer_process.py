@@ -5,7 +5,7 @@
 
 As a thread, the writer takes the GIL from the event loop a dozen times a commit, and the loop waits for it each time:
 measured, 40 µs of a small call. As a process it has the second core to itself; the loop only packs a
-batch and unpacks a reply.
+batch and unpacks a reply. The program's docstring has their format.
 
     the server dies         the writer reads the end of its socket, finishes its commit, and ends; it holds the data
                             directory's lock until then, so the next server sees all it wrote
@@ -16,22 +16,28 @@ batch and unpacks a reply.
 """
 
 import asyncio
+import marshal
+import pickle
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
 import structlog
+from msgspec.structs import astuple
 
 from cqs.errors import OutcomeUnknown, StoreUnavailable
+from cqs.model.message import Message
 from cqs.store.sqlite.data_dir import identify_file
 from cqs.store.sqlite.errors import gone_text
-from cqs.store.sqlite.ipc import pack_jobs, unpack_reply
-from cqs.store.sqlite.jobs import Job
+from cqs.store.sqlite.jobs import Append, Delete, Job, Leases, WalAlarm
 from cqs.util.child_process import Child
 
 STOP_S_MAX = 10.0
 """How long an idle writer may take to end."""
 STUCK_S_MAX = 10.0
 """How long a batch may take once the store is closing."""
+_ATTRIBUTES = Message.__struct_fields__.index("attributes")
+_INVOCATION = Message.__struct_fields__.index("invocation")
+"""The fields from here on are not in a message's row."""
 _log = structlog.get_logger("cqs.store")
 
 _Done = Callable[[Sequence[object]], None]
@@ -56,6 +62,7 @@ class WriterProcess:
         self.wal_pages = 0
         self.is_reserve_spent = self.is_delete_refused = False
         self.failing = ""
+        self.wal_alarm: WalAlarm | None = None
 
     @property
     def pid(self) -> int | None:
@@ -76,7 +83,22 @@ class WriterProcess:
             self._opening = None
 
     def give(self, jobs: Sequence[Job], done: _Done) -> None:
-        data = pack_jobs(jobs)
+        """Sends a batch. Raises pickle.PicklingError for work that is not a module-level function."""
+        flat: list[tuple[object, ...]] = []
+        for job in jobs:
+            if isinstance(job, Append):
+                parts = [
+                    (storage_id, [_flatten(one) if one.attributes else astuple(one)[:_INVOCATION] for one in messages])
+                    for storage_id, messages in job.parts
+                ]
+                flat.append(("append", parts, [(key, astuple(held)) for key, held in job.claims], job.sends))
+            elif isinstance(job, Delete):
+                flat.append(("delete", job.addresses))
+            elif isinstance(job, Leases):
+                flat.append(("leases", list(map(astuple, job.leases))))
+            else:
+                flat.append(("other", pickle.dumps(job)))
+        data = marshal.dumps(flat)
         child = self._child or self._start()
         child.send(data)
         self._given = len(jobs), done
@@ -112,42 +134,40 @@ class WriterProcess:
         return self._child
 
     def _replied(self, frame: bytes) -> None:
-        reply = unpack_reply(frame)
-        self.is_reserve_spent, self.is_delete_refused = reply.is_reserve_spent, reply.is_delete_refused
+        results, wal_pages, failing, self.is_reserve_spent, self.is_delete_refused = pickle.loads(frame)
         if not self._is_ready:
             self._is_ready = True
-            if reply.results is not None:
-                (self._trouble,) = (result for result in reply.results if isinstance(result, Exception))
+            if results:
+                (self._trouble,) = results
             elif self._opening is not None:
                 self._opening.set_result(None)
             return
-        self.wal_pages, self.failing = reply.wal_pages, reply.failing
-        count, done = self._take_given()
-        done([None] * count if reply.results is None else reply.results)
+        self.wal_pages, self.failing = wal_pages, failing
+        if self.wal_alarm is not None and wal_pages >= self.wal_alarm.pages:
+            self.wal_alarm.ring()
+        if self._deadline is not None:
+            self._deadline.cancel()
+        assert self._given is not None
+        (_, done), self._given = self._given, None
+        done(results)
 
     def _died(self, code: int) -> None:
         self._child = None
+        if self._deadline is not None:
+            self._deadline.cancel()
         _log.error("store_writer_died", exit_code=code, reason=str(self._trouble or ""))
         if self._opening is not None:
             self._opening.set_exception(
                 self._trouble or StoreUnavailable(f"The process that writes to SQLite ended with exit code {code}.")
             )
         elif self._given is not None:
-            count, done = self._take_given()
+            (count, done), self._given = self._given, None
             unknown = OutcomeUnknown(
                 f"The process that writes to SQLite ended with exit code {code}; whether the write took "
                 "effect is not known."
             )
             self.failing = str(self._trouble or unknown)
             done([self._trouble or unknown] * count)
-
-    def _take_given(self) -> tuple[int, _Done]:
-        assert self._given is not None
-        given, self._given = self._given, None
-        if self._deadline is not None:
-            self._deadline.cancel()
-            self._deadline = None
-        return given
 
     def _limit(self, child: Child) -> None:
         """Enforces STUCK_S_MAX for the current batch: after that, it is never answered."""
@@ -156,3 +176,9 @@ class WriterProcess:
     def _give_up(self, child: Child) -> None:
         _log.error("store_writer_hangs", seconds=STUCK_S_MAX, hint="it is killed; its last batch may be written or not")
         child.kill()
+
+
+def _flatten(message: Message) -> tuple[object, ...]:
+    """Returns the stored fields of a message that has attributes."""
+    fields = astuple(message)
+    return *fields[:_ATTRIBUTES], tuple(map(astuple, message.attributes)), *fields[_ATTRIBUTES + 1 : _INVOCATION]

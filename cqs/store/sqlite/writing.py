@@ -4,12 +4,21 @@ socket.
 
     SOCKET ──► jobs ──► Writer (BEGIN ─ rows ─ COMMIT) ──► results ──► SOCKET
 
+    a batch    marshal of [job, …]. A job is one of
+                   ("append", [(storage id, [fields of a message, …]), …], [claim, …], recent sends)
+                   ("delete", [address, …])    ("leases", [fields of a lease, …])    ("other", pickle)
+    a reply    pickle of ([result, …], WAL pages, why it fails, is the reserve spent, is a delete refused)
+
+The frequent jobs are flat tuples, since `marshal` packs those in less than half the time that `pickle` takes.
+
 It lives as long as the other end of the socket is open: when the server is gone, it finishes its current commit and
 ends. The server handles signals. The child has inherited the data directory's lock, so no other server can start before
 both are gone. Its first reply says that it is ready, or why it can't start.
 """
 
+import marshal
 import os
+import pickle
 import socket
 import sqlite3
 import sys
@@ -17,16 +26,21 @@ import traceback
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
+from typing import Any
+
+from msgspec.structs import replace
 
 from cqs.errors import StoreUnavailable
+from cqs.model.message import Attribute, Message
+from cqs.store.interface import Held, Lease
 from cqs.store.sqlite.errors import check_writable, translate_error
-from cqs.store.sqlite.ipc import Reply, pack_reply, unpack_jobs
-from cqs.store.sqlite.jobs import run_batch
+from cqs.store.sqlite.jobs import Append, Delete, Job, Leases, run_batch
 from cqs.store.sqlite.schema import connect
 from cqs.store.sqlite.writer import Writer
 from cqs.util.frames import framed, take_frames
 
 _READ_BYTES = 1 << 18
+_ATTRIBUTES = Message.__struct_fields__.index("attributes")
 
 
 def serve(link: socket.socket, file: Path) -> None:
@@ -35,25 +49,40 @@ def serve(link: socket.socket, file: Path) -> None:
         check_writable(file)
         writer = Writer(connect(file), file)
     except (StoreUnavailable, sqlite3.Error) as error:
-        _answer(
-            link, Reply(0, False, "", [translate_error(error, file) if isinstance(error, sqlite3.Error) else error])
-        )
+        trouble = translate_error(error, file) if isinstance(error, sqlite3.Error) else error
+        link.sendall(framed(pickle.dumps(([trouble], 0, "", False, False))))
         return
-    _answer(link, _build_reply(writer, None))
+    _reply(link, writer, [])
     held = bytearray()
     while incoming := link.recv(_READ_BYTES):
         held += incoming
         for data in take_frames(held):
-            results = run_batch(writer.run, unpack_jobs(data), traceback.print_exc)
-            _answer(link, _build_reply(writer, results))
+            jobs = list(map(_restore_job, marshal.loads(data)))
+            _reply(link, writer, run_batch(writer.run, jobs, traceback.print_exc))
 
 
-def _build_reply(writer: Writer, results: Sequence[object] | None) -> Reply:
-    return Reply(writer.wal_pages, writer.is_reserve_spent, writer.failing, results, writer.is_delete_refused)
+def _reply(link: socket.socket, writer: Writer, results: Sequence[object]) -> None:
+    reply = results, writer.wal_pages, writer.failing, writer.is_reserve_spent, writer.is_delete_refused
+    link.sendall(framed(pickle.dumps(reply)))
 
 
-def _answer(link: socket.socket, reply: Reply) -> None:
-    link.sendall(framed(pack_reply(reply)))
+def _restore_job(flat: tuple[Any, ...]) -> Job:
+    if flat[0] == "append":
+        parts = [
+            (storage_id, [_restore_message(one) if one[_ATTRIBUTES] else Message(*one) for one in fields])
+            for storage_id, fields in flat[1]
+        ]
+        return Append(parts, [(key, Held(*held)) for key, held in flat[2]], flat[3])
+    if flat[0] == "delete":
+        return Delete(flat[1])
+    if flat[0] == "leases":
+        return Leases([Lease(*fields) for fields in flat[1]])
+    job: Job = pickle.loads(flat[1])
+    return job
+
+
+def _restore_message(fields: tuple[Any, ...]) -> Message:
+    return replace(Message(*fields), attributes=tuple(Attribute(*one) for one in fields[_ATTRIBUTES]))
 
 
 def _bind_quickly() -> None:

@@ -188,6 +188,7 @@ async def test_the_log_stays_bounded_and_space_comes_back(
 ) -> None:
     monkeypatch.setattr(maintenance, "WAL_PAGES_MAX", 100)
     monkeypatch.setattr(maintenance, "FREE_PAGES_MIN", 32)
+    store = await home.reopen(store)
     wal = home.file.with_name(home.file.name + "-wal")
     largest_wal = largest_file = 0
     keeper = make.message("kept")
@@ -224,6 +225,7 @@ async def test_the_log_stays_bounded_whatever_the_messages_consist_of_and_when_t
     is_in_attributes: bool,
 ) -> None:
     monkeypatch.setattr(maintenance, "WAL_PAGES_MAX", 100)
+    store = await home.reopen(store)
     wal = home.file.with_name(home.file.name + "-wal")
     target = await store.create(make.queue("target"))
     text = "x" * 100_000

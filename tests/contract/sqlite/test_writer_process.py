@@ -3,6 +3,7 @@
 import asyncio
 import fcntl
 import os
+import pickle
 import shutil
 import signal
 import subprocess
@@ -15,7 +16,7 @@ import pytest
 
 from cqs.errors import DataInUse, OutcomeUnknown, StoreUnavailable
 from cqs.model.queue import Queue
-from cqs.store.sqlite import data_dir
+from cqs.store.sqlite import data_dir, maintenance
 from cqs.store.sqlite.data_dir import LOCK_NAME, DataDirectory
 from cqs.store.sqlite.jobs import Append, Work
 from cqs.store.sqlite.store import SqliteStore
@@ -178,6 +179,37 @@ async def test_a_failure_that_nobody_thought_of_is_the_jobs_and_the_writer_lives
         await store.executors.commits.submit(Append([(queue.storage_id, [make.message(sent_ms="never")])]))
 
     await store.append(queue, [make.message()])
+
+
+async def test_a_message_that_is_no_text_fails_alone(store, queue, make):
+    good = make.message()
+
+    results = await asyncio.gather(
+        store.append(queue, [make.message("\ud800")]), store.append(queue, [good]), return_exceptions=True
+    )
+
+    assert [type(result) for result in results] == [StoreUnavailable, type(None)]
+    assert await held(store, queue) == [good.address]
+
+
+def test_an_error_with_a_text_of_its_own_making_survives_the_way_back():
+    error = pickle.loads(pickle.dumps(DataInUse("/data", "1")))
+
+    assert isinstance(error, StoreUnavailable)
+    assert str(error) == str(DataInUse("/data", "1"))
+
+
+async def test_a_log_that_has_grown_is_copied_at_once(home, make, monkeypatch):
+    monkeypatch.setattr(maintenance, "WAL_PAGES_MAX", 100)
+    store = await home.open()
+    queue = await store.create(make.queue())
+    await store.swept()
+
+    await store.append(queue, [make.message("x" * 1_000_000)])
+    await store.swept()
+
+    assert store.executors.writer.wal_pages < 100
+    await home.close()
 
 
 async def test_the_writes_of_several_queues_are_one_job(store: SqliteStore, queue: Queue, make: Maker) -> None:
