@@ -6,8 +6,8 @@ from collections.abc import AsyncIterator, Callable, Iterable
 import msgspec
 from aiohttp import web
 
-from cqs.cache.bodies import cost
 from cqs.cache.interface import State
+from cqs.cache.memory.ledger import cost
 from cqs.model.dead_letter_reason import Failure, read_failure
 from cqs.model.letter_kind import Kind, classify
 from cqs.model.limits import MOVE_RATE_MAX

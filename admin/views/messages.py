@@ -14,8 +14,8 @@ import asyncio
 import msgspec
 from aiohttp import web
 
-from cqs.cache.bodies import cost
 from cqs.cache.interface import Counts, State
+from cqs.cache.memory.ledger import cost
 from cqs.errors import CacheUnavailable, StoreUnavailable
 from cqs.model.queue import Queue
 from cqs.service import counts

@@ -176,12 +176,8 @@ class TakeRequest(msgspec.Struct, frozen=True, kw_only=True):
         first = self.invocations[0] if self.invocations else None
         return first if first is not None and first.attempt > 1 else None
 
-    def compute_deadline_ms(self, taken_ms: int) -> int:
-        """Returns until when the messages of a take at this time are hidden."""
-        return taken_ms + self.visibility_ms
 
-
-class Received(msgspec.Struct, frozen=True, gc=False, kw_only=True):
+class Received(msgspec.Struct, frozen=True, gc=False):
     """Describes a message that a receive has taken, and its lease."""
 
     address: int
@@ -206,7 +202,7 @@ class Received(msgspec.Struct, frozen=True, gc=False, kw_only=True):
         return Ticket(self.address, self.receive_number)
 
 
-class Taken(msgspec.Struct, frozen=True, kw_only=True):
+class Taken(msgspec.Struct, frozen=True):
     """Holds the result of a take: the messages to deliver, the dead and expired ones, or why there are none."""
 
     received: list[Received]

@@ -70,6 +70,9 @@ class _Messages(dict[int, Message]):
         self._unsorted.clear()
 
 
+_NO_MESSAGES = _Messages()
+
+
 class MemoryStore:
     """Implements `Store` with dictionaries. Belongs to one event loop."""
 
@@ -156,7 +159,7 @@ class MemoryStore:
         self._claims.release(addresses)
 
     async def _find_stored(self, storage_id: int, addresses: Sequence[int]) -> set[int]:
-        held = self._messages.get(storage_id, {})
+        held = self._messages.get(storage_id, _NO_MESSAGES)
         return {address for address in addresses if address in held}
 
     async def delete(self, queue: Queue, addresses: Sequence[int]) -> None:
@@ -164,9 +167,9 @@ class MemoryStore:
         self._delete(queue, addresses)
 
     def _delete(self, queue: Queue, addresses: Sequence[int]) -> None:
-        held = self._messages.get(queue.storage_id)
+        held = self._messages.get(queue.storage_id, _NO_MESSAGES)
         for address in addresses:
-            if held and address in held:
+            if address in held:
                 held.remove(address)
                 self._leases.pop(address, None)
         self._tombstones.add(addresses)
@@ -174,15 +177,15 @@ class MemoryStore:
     async def move(self, source: Queue, target: Queue, moves: Sequence[Move]) -> list[Message]:
         self._check_open()
         check_target(self._queues.get(target.key), target)
-        held = self._messages.get(source.storage_id, {})
+        held = self._messages.get(source.storage_id, _NO_MESSAGES)
         self._insert(target, [move.message for move in moves if move.old_address in held])
         self._delete(source, [move.old_address for move in moves])
-        arrived = self._messages.get(target.storage_id, {})
+        arrived = self._messages.get(target.storage_id, _NO_MESSAGES)
         return [move.message for move in moves if move.message.address in arrived]
 
     async def read(self, queue: Queue, addresses: Sequence[int]) -> list[Message]:
         self._check_open()
-        held = self._messages.get(queue.storage_id, {})
+        held = self._messages.get(queue.storage_id, _NO_MESSAGES)
         return [held[address] for address in addresses if address in held]
 
     async def filter_stored(self, queue: Queue, addresses: Sequence[int]) -> set[int]:
@@ -191,7 +194,7 @@ class MemoryStore:
 
     async def describe(self, queue: Queue, addresses: Sequence[int]) -> list[Stored]:
         self._check_open()
-        held = self._messages.get(queue.storage_id, {})
+        held = self._messages.get(queue.storage_id, _NO_MESSAGES)
         return [Stored.from_message(held[address]) for address in addresses if address in held]
 
     async def _read_first(self, queue: Queue, start: int) -> list[Stored]:
@@ -199,8 +202,7 @@ class MemoryStore:
         return [Stored.from_message(one) for one in self._read_range(queue, start, ids.END, 1)]
 
     def _read_range(self, queue: Queue, start: int, end: int, limit: int) -> list[Message]:
-        held = self._messages.get(queue.storage_id)
-        return held.read_range(start, end, limit) if held else []
+        return self._messages.get(queue.storage_id, _NO_MESSAGES).read_range(start, end, limit)
 
     async def scan(
         self, queue: Queue, start: int = 0, end: int = ids.END, *, has_leases: bool = True
@@ -216,7 +218,7 @@ class MemoryStore:
 
     async def leases(self, queue: Queue, addresses: Sequence[int]) -> list[Lease | None]:
         self._check_open()
-        held = self._messages.get(queue.storage_id, {})
+        held = self._messages.get(queue.storage_id, _NO_MESSAGES)
         return [self._leases.get(address) if address in held else None for address in addresses]
 
     async def lease(self, queue: Queue, leases: Sequence[Lease]) -> None:
@@ -224,7 +226,7 @@ class MemoryStore:
         self.lease_soon(queue, leases)
 
     def lease_soon(self, queue: Queue, leases: Sequence[Lease]) -> None:
-        held = self._messages.get(queue.storage_id, {})
+        held = self._messages.get(queue.storage_id, _NO_MESSAGES)
         for lease in leases:
             known = self._leases.get(lease.address)
             if lease.address in held and (known is None or known.receive_number <= lease.receive_number):
@@ -277,7 +279,7 @@ class MemoryStore:
 
     def _forget(self, queue: Queue) -> None:
         for shard in queue.list_shards():
-            for address in self._messages.pop(shard.storage_id, {}):
+            for address in self._messages.pop(shard.storage_id, _NO_MESSAGES):
                 self._leases.pop(address, None)
 
     async def dropped_ms(self, key: QueueName) -> int:

@@ -114,7 +114,9 @@ class RecentSends:
                 if (call := message.invocation) is not None:
                     origin = call.origin.to_bytes(_ADDRESS_BYTES) if call.origin else b""
                     address = message.address.to_bytes(_ADDRESS_BYTES)
-                    packed.append(_RECORD.pack(call.key, scope, queue.shard, call.attempt, len(origin), address) + origin)
+                    packed.append(
+                        _RECORD.pack(call.key, scope, queue.shard, call.attempt, len(origin), address) + origin
+                    )
         if not packed:
             return None
         records = b"".join(packed)

@@ -112,4 +112,3 @@ class FrameLink:
         self._in += data
         for frame in take_frames(self._in):
             self._on_frame(frame)
-

@@ -120,7 +120,7 @@ class Attempts:
         """Records a take under the keys of its calls. Returns as `keep`."""
         request, superseded = take.request, []
         each = request.count_max // len(request.invocations)
-        end, hidden_until_ms = 0, request.compute_deadline_ms(take.taken_ms)
+        end, hidden_until_ms = 0, take.taken_ms + request.visibility_ms
         for invocation in request.invocations:
             start, end = end, end + each
             if invocation is None or not (own := take.addresses[start:end]):

@@ -2,7 +2,7 @@
 
     MemoryCache ── shards ──► MemoryShard ──► Ledger ──► entries, due index
          │                                      └──────► StandardReadyQueue, FifoReadyQueue or PoolReadyQueue
-         └── for all shards: body budget, tombstones, vesting index
+         └── for all shards: body budget, vesting index, the age of tombstones
 
 It belongs to one event loop and does not await within a step, so each call is atomic. A message takes its Entry, two
 numbers, a slot in the dict of entries and one in its ready queue: about 230 bytes without its body.
@@ -10,13 +10,13 @@ numbers, a slot in the dict of entries and one in its ready queue: about 230 byt
 
 import asyncio
 import random
-from collections.abc import Sequence, Set
+from collections.abc import Sequence
 
 from msgspec.structs import replace
 
 from cqs.cache import paths
-from cqs.cache.bodies import BodyBudget
 from cqs.cache.interface import (
+    TOMBSTONE_MS,
     Backlog,
     BackoffRule,
     Counts,
@@ -34,14 +34,14 @@ from cqs.cache.interface import (
     Ticket,
 )
 from cqs.cache.memory.attempts import Attempts
+from cqs.cache.memory.ledger import BodyBudget
 from cqs.cache.memory.overflow import Skips
 from cqs.cache.memory.pool_shard import PoolShard
 from cqs.cache.memory.pops import KeptPops
 from cqs.cache.memory.sends import SendRecords
 from cqs.cache.memory.shard import MemoryShard
-from cqs.cache.memory.tombstones import Tombstones
 from cqs.cache.memory.vesting import VestingIndex
-from cqs.cache.overflow import Overflow
+from cqs.cache.overflow import LOW_WATER, Overflow
 from cqs.cache.sends import BUDGET_BYTES_MIN, KEY_BYTES, SentEntry
 from cqs.model.invocation import Invocation
 from cqs.model.message import Message
@@ -50,6 +50,8 @@ from cqs.model.receipt import first_receive_number
 from cqs.model.sharding.shard import Shard
 from cqs.util.clock import Clock
 
+TOMBSTONES_MAX = 100_000
+"""After this many removals tombstones age early, so that at most twice as many are kept (some 90 bytes each)."""
 _ABSENT = ShardState(Residency.ABSENT, 0)
 _READY = Residency.READY
 _EPOCH_BITS = 53
@@ -65,7 +67,8 @@ class MemoryCache:
         self._rng = rng
         self._shards: dict[Shard, MemoryShard] = {}
         self._bodies = BodyBudget(body_budget_bytes)
-        self._tombstones = Tombstones(clock.now_ms())
+        self._aging_ms, self._removals = clock.now_ms() + TOMBSTONE_MS, 0
+        """When the tombstones age next, and how many have been added since they last did."""
         self._vesting = VestingIndex()
         self._kept_pops = KeptPops(clock)
         self._attempts = Attempts()
@@ -107,24 +110,24 @@ class MemoryCache:
         if held is None or epoch != (held.skips.token if held.skips else held.epoch):
             return False
         now_ms = self._clock.now_ms()
-        held.fill(entries, self._tombstones.among(shard, entries, now_ms), now_ms)
+        if now_ms >= self._aging_ms:
+            self._age_tombstones(now_ms)
+        held.fill(entries, now_ms)
         if is_last:
             if skipped := held.end_top_up(rest, now_ms):
-                held.fill(skipped, self._tombstones.among(shard, skipped, now_ms), now_ms)
+                held.fill(skipped, now_ms)
             held.end_fill()
-            if held.removed:
-                self._tombstones.add(shard, held.removed, now_ms)
-                held.removed = set()
         return True
 
     async def put(self, shard: Shard, entries: Sequence[Entry], epoch: int | None = None, window: int = 0) -> Residency:
+        held, now_ms = self._shards.get(shard), self._clock.now_ms()
         if entries and type(entries[0]) is SentEntry:
-            self._sends.add_entries(shard, entries, self._clock.now_ms())
-        held = self._shards.get(shard)
-        if held is None or epoch not in (None, held.epoch):
+            self._sends.add_entries(shard, entries, now_ms)
+        if held is None or (epoch is not None and epoch != held.epoch):
             return Residency.ABSENT
-        now_ms = self._clock.now_ms()
-        held.put(entries, self._tombstones.among(shard, entries, now_ms), now_ms, window, self.capacity)
+        if now_ms >= self._aging_ms:
+            self._age_tombstones(now_ms)
+        held.put(entries, now_ms, window, self.capacity)
         return held.residency
 
     async def find_bodiless(self, shard: Shard, start: int, count: int) -> tuple[int, list[int]]:
@@ -139,7 +142,8 @@ class MemoryCache:
 
     async def take(self, shard: Shard, request: TakeRequest) -> Taken:
         held, now_ms = self._shards.get(shard), self._clock.now_ms()
-        if retry := request.retry if request.invocations else None:
+        first = request.invocations[0] if request.invocations else None
+        if retry := first if first and first.attempt > 1 else None:
             self._attempts.announce(retry, now_ms)
         if held is None:
             return Taken(received=[], residency=Residency.ABSENT)
@@ -147,7 +151,7 @@ class MemoryCache:
         is_kept = request.invocations and taken.received
         if is_kept and (superseded := self._attempts.keep(request, taken.received, held.ledger, now_ms)):
             taken = replace(taken, superseded=tuple(superseded))
-        is_low = held.skips and not taken.is_outdated and (held.is_low or not taken.received)
+        is_low = held.skips and not taken.is_outdated and (held.ledger.ready < LOW_WATER or not taken.received)
         return replace(taken, is_low=True) if is_low else taken
 
     async def lock(self, shard: Shard, token: int, hold_ms: int) -> bool:
@@ -216,24 +220,23 @@ class MemoryCache:
         if held is None:
             return self._kept_pops.remove(shard, addresses)
         now_ms = self._clock.now_ms()
-        if held.residency is _READY:
-            if held.skips:
-                unknown = {one for one, entry in zip(addresses, held.lookup(addresses), strict=True) if entry is None}
-                held.skips.change -= len(unknown - self._find_removed(shard, addresses))
-            self._tombstones.add(shard, addresses, now_ms)
-        else:
-            held.removed.update(addresses)
+        if now_ms >= self._aging_ms or self._removals >= TOMBSTONES_MAX:
+            self._age_tombstones(now_ms)
+        self._removals += len(addresses)
         return held.remove(addresses, now_ms)
 
     async def filter_removed(self, shard: Shard, addresses: Sequence[int]) -> list[int]:
-        held = self._shards.get(shard)
-        if held is None:
-            return []
-        removed = self._find_removed(shard, addresses)
-        return [address for address in addresses if address in removed or address in held.removed]
+        held, now_ms = self._shards.get(shard), self._clock.now_ms()
+        if now_ms >= self._aging_ms:
+            self._age_tombstones(now_ms)
+        return [] if held is None else list(filter(held.is_removed, addresses))
 
-    def _find_removed(self, shard: Shard, addresses: Sequence[int]) -> Set[int]:
-        return self._tombstones.among(shard, [Entry(address=one, sent_ms=0) for one in addresses], self._clock.now_ms())
+    def _age_tombstones(self, now_ms: int) -> None:
+        """Begins a new generation of tombstones in all shards, idle ones included. A tombstone thus lives between one
+        and two times TOMBSTONE_MS."""
+        for held in self._shards.values():
+            held.age_tombstones(now_ms >= self._aging_ms + TOMBSTONE_MS)
+        self._aging_ms, self._removals = now_ms + TOMBSTONE_MS, 0
 
     async def reveal(self, shard: Shard, retention_ms: int, limit: int, backoff: BackoffRule | None = None) -> Revealed:
         held = self._shards.get(shard)
@@ -256,7 +259,9 @@ class MemoryCache:
 
     async def lookup(self, shard: Shard, addresses: Sequence[int]) -> list[Entry | None]:
         held = self._shards.get(shard)
-        return self._kept_pops.lookup(shard, addresses) if held is None else held.lookup(addresses)
+        return (
+            self._kept_pops.lookup(shard, addresses) if held is None else list(map(held.ledger.entries.get, addresses))
+        )
 
     async def counts(self, shard: Shard) -> Counts:
         return self._look_at(shard).counts
@@ -281,9 +286,8 @@ class MemoryCache:
         elif held is not None:
             self._kept_pops.keep(shard, held.copy_pops(self._clock.now_ms()))
         if held is not None:
-            self._tombstones.forget(shard)
-            self._number_min = max(self._number_min, held.number)
-            await _free(held.close())
+            self._number_min = max(self._number_min, held.ledger.number)
+            await _free(held.ledger.close())
 
     async def vesting(self, limit: int) -> list[Shard]:
         return self._vesting.take(self._clock.now_ms(), limit)

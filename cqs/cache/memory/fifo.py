@@ -178,9 +178,6 @@ class FifoReadyQueue:
             rotation.popleft().is_waiting = False
         return bool(rotation)
 
-    def open_turn(self) -> None:
-        self._group = None
-
     def next(self, now_ms: int) -> Entry | None:
         while True:
             if self._group is not None:

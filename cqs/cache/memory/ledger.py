@@ -9,17 +9,20 @@ others in its millisecond, share one place in the heap.
 
 An address is never removed when it becomes outdated. It is valid only while its message is hidden until exactly that
 time; invalid ones are skipped when they come first, and swept when they outnumber the valid ones.
+
+Messages beyond the cache's byte budget are kept without their content, which the store has. Nothing is evicted: the
+oldest messages keep theirs, because they are taken first.
 """
 
 from collections.abc import Callable, Iterator, Sequence
 from copy import copy
+from dataclasses import dataclass
 from heapq import heappop, heappush
 from itertools import chain
 from math import inf
 
 from msgspec.structs import replace
 
-from cqs.cache.bodies import BodyBudget, cost
 from cqs.cache.interface import RECEIVES_BEFORE_BACK, BackoffRule, Entry, Received, State, Ticket
 from cqs.cache.memory.fifo import FifoReadyQueue
 from cqs.cache.memory.order import ReadyQueue
@@ -30,6 +33,29 @@ from cqs.model.message import Message
 from cqs.model.sharding.shard import Shard
 
 _SLACK = 1_024
+_OVERHEAD_BYTES, _ATTRIBUTE_OVERHEAD_BYTES = 450, 250
+"""Memory that a message, and each of its attributes, takes besides the text itself."""
+_WIDE = 3
+"""Bytes per character of a non-ASCII text: between what Python (2 or 4) and UTF-8 (up to 4) use."""
+_RESERVED_PART = 3
+"""A shard leaves free a third of the bytes that other shards do not hold. Otherwise a queue that nobody reads, such as
+a dead-letter queue, would take the whole budget, and all other queues would be read from the store."""
+
+
+@dataclass(slots=True)
+class BodyBudget:
+    """Counts the bytes that a cache has left for message contents. All its shards share one budget."""
+
+    free_bytes: int
+
+
+def cost(message: Message) -> int:
+    """Estimates the bytes of memory that the message takes. The result is the same on every call."""
+    body = message.body
+    size = _OVERHEAD_BYTES + (len(body) if body.isascii() else _WIDE * len(body))
+    if message.attributes:
+        size += sum([len(attribute.value) + _ATTRIBUTE_OVERHEAD_BYTES for attribute in message.attributes])
+    return size
 
 
 class DueIndex:
@@ -123,11 +149,10 @@ class Ledger:
         self._vesting = vesting
 
     def set_retention(self, retention_ms: int) -> None:
-        if self.retention_ms != retention_ms:
-            self.retention_ms = retention_ms
-            head = self.order.head()
-            if head is not None:
-                self._vesting.expect(self, head.sent_ms + retention_ms)
+        """Applies a changed retention period."""
+        self.retention_ms = retention_ms
+        if (head := self.order.head()) is not None:
+            self._vesting.expect(self, head.sent_ms + retention_ms)
 
     def check_at(self, at_ms: int) -> None:
         """Schedules the time at which `reveal` reports that part of the shard is only in the store."""
@@ -149,16 +174,15 @@ class Ledger:
     def add(self, entries: Sequence[Entry], enqueue: Callable[[Entry, int], None], now_ms: int) -> None:
         """Adds the entries that are not known yet. An entry is hidden until its `visible_ms`; if that has passed and it
         is not in flight, it is ready and goes to `enqueue`. They keep their contents while the budget lasts."""
-        known, free_bytes = self.entries, self._bodies.free_bytes
-        reserve = self._bodies.reserve_bytes(self._body_bytes)
+        known, bodies = self.entries, self._bodies
+        reserve = (self._body_bytes + bodies.free_bytes) // _RESERVED_PART
         for entry in entries:
             if entry.address in known:
                 continue
             known[entry.address] = entry
-            if entry.receive_number > self.number:
-                self.number = entry.receive_number
-            if entry.message is not None and free_bytes >= reserve and (size := cost(entry.message)) <= free_bytes:
-                free_bytes -= size
+            if entry.message is not None and bodies.free_bytes >= max(reserve, size := cost(entry.message)):
+                bodies.free_bytes -= size
+                self._body_bytes += size
             else:
                 entry.message = None
             if entry.visible_ms and (entry.visible_ms > now_ms or entry.state is _IN_FLIGHT):
@@ -166,11 +190,10 @@ class Ledger:
             else:
                 self._make_ready(entry)
                 enqueue(entry, now_ms)
-        self._charge(self._bodies.free_bytes - free_bytes)
 
     def find_bodiless(self, start: int, count: int) -> list[int]:
         """Returns the addresses for `QueueCache.find_bodiless`."""
-        has_room = self._bodies.free_bytes > self._bodies.reserve_bytes(self._body_bytes)
+        has_room = self._bodies.free_bytes > (self._body_bytes + self._bodies.free_bytes) // _RESERVED_PART
         if not has_room or not isinstance(self.order, StandardReadyQueue):
             return []
         return [entry.address for entry in self.order.list_ready(start, count) if entry.message is None]
@@ -178,7 +201,7 @@ class Ledger:
     def add_contents(self, messages: Sequence[Message]) -> int:
         """Gives ready entries the contents that they lack, while the budget lasts. Returns how many."""
         kept, bodies = 0, self._bodies
-        reserve = bodies.reserve_bytes(self._body_bytes)
+        reserve = (self._body_bytes + bodies.free_bytes) // _RESERVED_PART
         for message in messages:
             entry = self.entries.get(message.address)
             if entry is None or entry.state is not _READY or entry.message is not None:
@@ -198,7 +221,9 @@ class Ledger:
         entry.visible_ms = until_ms
         self.order.start(entry, now_ms)
         if until_ms > now_ms:
-            self.hide(entry, until_ms)
+            self.due.push(entry)
+            if until_ms < self.vesting_ms:
+                self._vesting.expect(self, until_ms)
         return to_received(entry, now_ms)
 
     def lease_again(self, entry: Entry, until_ms: int, now_ms: int) -> None:
@@ -297,13 +322,16 @@ class Ledger:
 
     def remove(self, addresses: Sequence[int], now_ms: int) -> int:
         """Removes the messages from the shard, whatever their state. Returns how many it had."""
-        known, before, freed_bytes = self.entries, len(self.entries), 0
+        known, before = self.entries, len(self.entries)
         for address in addresses:
             entry = known.pop(address, None)
             if entry is None:
                 continue
-            state = entry.state
-            freed_bytes += _forget(entry)
+            if entry.message is not None:
+                size, entry.message = cost(entry.message), None
+                self._bodies.free_bytes += size
+                self._body_bytes -= size
+            state, entry.state = entry.state, _IN_FLIGHT  # A ready queue that still refers to it skips it.
             if state is _IN_FLIGHT:
                 self.in_flight -= 1
                 self.order.finish(entry, now_ms)
@@ -314,13 +342,14 @@ class Ledger:
                 self.delayed -= 1
                 if self._holds_group(entry):
                     self.order.finish(entry, now_ms)
-        self._charge(-freed_bytes)
         return before - len(known)
 
     def remove_next(self, entry: Entry) -> None:
         """Removes the message that `order.next` returned from the shard."""
         self.ready -= 1
-        self._charge(-_forget(self.entries.pop(entry.address)))
+        del self.entries[entry.address]
+        self._charge(0 if entry.message is None else -cost(entry.message))
+        entry.message, entry.state = None, _IN_FLIGHT
 
     def next_ms(self) -> int | None:
         """Returns when `reveal` has work: the first due message, or the expiry of the message that has waited
@@ -376,25 +405,18 @@ class Ledger:
         self._bodies.free_bytes -= size
 
 
-def _forget(entry: Entry) -> int:
-    """Drops an entry's content, and marks it as not ready for whatever still refers to it. Returns what its content
-    cost."""
-    message, entry.message, entry.state = entry.message, None, _IN_FLIGHT
-    return 0 if message is None else cost(message)
-
-
 def to_received(entry: Entry, received_ms: int) -> Received:
     """Describes a message in flight for its receiver."""
     return Received(
-        address=entry.address,
-        sent_ms=entry.sent_ms,
-        group=entry.group,
-        sequence=entry.sequence,
-        message=entry.message,
-        receive_count=entry.receive_count,
-        first_receive_ms=entry.first_receive_ms,
-        receive_number=entry.receive_number,
-        received_ms=received_ms,
-        hidden_until_ms=entry.visible_ms,
+        entry.address,
+        entry.sent_ms,
+        entry.group,
+        entry.sequence,
+        entry.message,
+        entry.receive_count,
+        entry.first_receive_ms,
+        entry.receive_number,
+        received_ms,
+        entry.visible_ms,
         is_recorded=entry.message is None and type(entry) is SentEntry and entry.invocation is not None,
     )

@@ -36,14 +36,11 @@ class ReadyQueue(Protocol):
     def has_next(self) -> bool:
         """Returns whether a take that began now would get a message from `next`."""
 
-    def open_turn(self) -> None:
-        """Begins a take."""
-
     def next(self, now_ms: int) -> Entry | None:
         """Takes the next message out of the queue; the caller starts or drops it before the next call."""
 
     def close_turn(self) -> None:
-        """Ends a take."""
+        """Ends a take, so that the next call of `next` begins another."""
 
     def start(self, entry: Entry, now_ms: int) -> None:
         """Records that the message is now in flight."""

@@ -6,9 +6,8 @@ rate. A reservation holds a key, which only one message of a zone may have, unti
 
 from collections.abc import Sequence
 
-from cqs.cache.bodies import BodyBudget
 from cqs.cache.interface import RESERVATION_MS, Entry, KeyClaim, Outcome, State, Ticket
-from cqs.cache.memory.ledger import Ledger
+from cqs.cache.memory.ledger import BodyBudget, Ledger
 from cqs.cache.memory.vesting import VestingIndex
 from cqs.cache.memory.zones import PoolReadyQueue
 from cqs.cache.paths import encode_key

@@ -2,8 +2,8 @@
 
 from msgspec.structs import replace
 
-from cqs.cache.bodies import BodyBudget
 from cqs.cache.interface import REVEALED_MAX, BackoffRule, Counts, Revealed, Taken, TakeRequest
+from cqs.cache.memory.ledger import BodyBudget
 from cqs.cache.memory.pool_ledger import PoolLedger
 from cqs.cache.memory.shard import MemoryShard
 from cqs.cache.memory.vesting import VestingIndex

@@ -50,7 +50,7 @@ class Replays:
         """Returns the answer again, with its leases restarted from now; [] when there is none or it is void."""
         living = self.find(request.request_id, now_ms)
         for entry in living:
-            self._ledger.hide(entry, request.compute_deadline_ms(now_ms))
+            self._ledger.hide(entry, now_ms + request.visibility_ms)
         return [to_received(entry, self._by_id[request.request_id].received_ms) for entry in living]
 
     def keep(self, request: TakeRequest, received: Sequence[Received], now_ms: int) -> None:

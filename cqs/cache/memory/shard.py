@@ -3,6 +3,9 @@ The exception is `peek`, which changes nothing: it scans every message, and paus
 
 A take hides ready messages for a receive, and gives each a lease with a new receive number. Receive numbers start at a
 multiple of the time (`cqs.model.receipt`), so a refilled shard never repeats one.
+
+A removed message leaves a tombstone, so that a late write to the cache can't bring it back. Tombstones are kept in two
+generations, and the old one is dropped whole. A fill depends on all of them, so they do not age until it has ended.
 """
 
 import asyncio
@@ -14,7 +17,6 @@ from itertools import chain, islice
 from msgspec.structs import replace
 
 from cqs.cache import pace
-from cqs.cache.bodies import BodyBudget
 from cqs.cache.interface import (
     AGE_SAMPLE,
     DEAD_BATCH_MAX,
@@ -34,12 +36,12 @@ from cqs.cache.interface import (
     Ticket,
 )
 from cqs.cache.memory.attempts import Attempts
-from cqs.cache.memory.ledger import Ledger
+from cqs.cache.memory.ledger import BodyBudget, Ledger
 from cqs.cache.memory.overflow import Skips
 from cqs.cache.memory.replays import Replays
 from cqs.cache.memory.standard import StandardReadyQueue
 from cqs.cache.memory.vesting import NEVER_MS, VestingIndex
-from cqs.cache.overflow import CHECK_MS, LOW_WATER, TOP_UP_LEASE_MS, Overflow
+from cqs.cache.overflow import CHECK_MS, TOP_UP_LEASE_MS, Overflow
 from cqs.model import ids
 from cqs.model.invocation import Invocation
 from cqs.model.sharding.shard import Shard
@@ -47,6 +49,7 @@ from cqs.model.sharding.shard import Shard
 PEEK_BATCH = 20_000
 _POPS_SWEEP_EVERY = 64
 _READY = Residency.READY
+_NONE: frozenset[int] = frozenset()
 
 
 async def page_of(
@@ -75,8 +78,8 @@ class MemoryShard:
     cache's time."""
 
     __slots__ = (
-        "_pops", "_replays", "_top", "epoch", "filled_ms", "ledger", "paced_us", "pool_version", "removed", "residency",
-        "shard", "skips",
+        "_highest_removed", "_pops", "_removed", "_removed_earlier", "_replays", "_top", "epoch", "filled_ms", "ledger",
+        "paced_us", "pool_version", "residency", "shard", "skips",
     )  # fmt: skip
 
     def __init__(
@@ -90,8 +93,10 @@ class MemoryShard:
         self.paced_us = 0
         """The last slot of the queue's rate that this shard has used."""
         self.residency = Residency.INITIALIZING
-        self.removed: set[int] = set()
-        """Addresses removed during the fill."""
+        self._removed: set[int] = set()
+        self._removed_earlier: Set[int] = _NONE
+        self._highest_removed = 0
+        """New messages are above this address, which spares them two look-ups in large sets."""
         self.ledger = Ledger(shard, number, retention_ms, bodies, vesting)
         self._replays: Replays | None = None
         self.skips: Skips | None = None
@@ -101,34 +106,31 @@ class MemoryShard:
         self._top = 0
         """The highest sequence that a FIFO shard has been given."""
 
-    @property
-    def number(self) -> int:
-        """The last receive number issued."""
-        return self.ledger.number
-
-    def put(self, entries: Sequence[Entry], removed: Set[int], now_ms: int, window: int, capacity: int | None) -> None:
+    def put(self, entries: Sequence[Entry], now_ms: int, window: int, capacity: int | None) -> None:
         """Adds the entries that are neither known nor removed. Later takes use higher receive numbers than any of
         `entries` has."""
-        ledger = self.ledger
+        ledger, living = self.ledger, []
         for entry in entries:
             if entry.receive_number > ledger.number:
                 ledger.number = entry.receive_number
+            if entry.address > self._highest_removed or not self.is_removed(entry.address):
+                living.append(entry)
         if self.skips and self.skips.has_loaded and window:
             sends = [entry for entry in entries if not entry.receive_number]
-            self.skips.change += len(sends) - len(self._filter_fresh(sends, removed))
-        entries = self._exclude_removed(entries, removed)
-        if 0 < window < len(ledger.entries) + len(entries):
+            self.skips.change += len(sends) - len(self._filter_fresh(sends))
+        count = len(ledger.entries) + len(living)
+        if 0 < window < count:
             window += self.count_grouped()
         if capacity is not None:
             window = min(window, capacity)
-        if self.skips or (0 < window < len(ledger.entries) + len(entries) and self.residency is Residency.READY):
-            for entry in entries:
+        if self.skips or (0 < window < count and self.residency is _READY):
+            for entry in living:
                 if entry.address not in ledger.entries:
                     self._put_or_skip(entry, now_ms, window, capacity)
             return
         if self.shard.is_fifo:
-            self._raise_top(entries)
-        ledger.add(entries, ledger.order.join, now_ms)
+            self._raise_top(living)
+        ledger.add(living, ledger.order.join, now_ms)
 
     def count_grouped(self) -> int:
         """Counts the ready messages of a fair queue that have a group (`Window.grouped`)."""
@@ -179,16 +181,12 @@ class MemoryShard:
         self.ledger.check_at(now_ms + CHECK_MS)
         return ()
 
-    @property
-    def is_low(self) -> bool:
-        return self.ledger.ready < LOW_WATER
-
-    def fill(self, entries: Sequence[Entry], removed: Set[int], now_ms: int) -> None:
+    def fill(self, entries: Sequence[Entry], now_ms: int) -> None:
         """Adds a page of entries from the store, except known and removed ones."""
         ledger = self.ledger
         ledger.number = max([ledger.number, *(entry.receive_number for entry in entries)])
         enqueue = ledger.order.fill if self.residency is Residency.INITIALIZING else ledger.order.join
-        fresh = self._filter_fresh(entries, removed)
+        fresh = self._filter_fresh(entries)
         if skips := self.skips:
             if self.shard.is_fifo:
                 bound = skips.bound
@@ -211,14 +209,15 @@ class MemoryShard:
     def take(self, request: TakeRequest, now_ms: int) -> Taken:
         """Puts the next ready messages in flight, or replays the answer to a repeated request."""
         ledger = self.ledger
-        if self._is_outdated(request):
+        if request.pool_version != self.pool_version and self._is_outdated(request):
             return Taken(received=[], is_outdated=True)
-        ledger.set_retention(request.retention_ms)
+        if request.retention_ms != ledger.retention_ms:
+            ledger.set_retention(request.retention_ms)
         if request.request_id and self._replays is not None:
             repeated = self._replays.repeat(request, now_ms)
             if repeated:
                 return Taken(received=repeated, is_replay=True)
-        if not (ledger.delayed and self._must_reveal(now_ms)):
+        if not (ledger.delayed and self.shard.is_fifo and self._must_reveal(now_ms)):
             return self._take_ready(request, now_ms)
         due: list[Entry] = []
         while len(due) < REVEALED_MAX and (entry := ledger.due.first()) and entry.visible_ms <= now_ms:
@@ -233,7 +232,7 @@ class MemoryShard:
         """Gives a retry the messages that an earlier attempt still holds, if there are any."""
         if self._is_outdated(request) or not (held := self.find_held(retry, attempts, now_ms)):
             return None
-        return Taken(received=[self.ledger.renew(entry, request.compute_deadline_ms(now_ms), now_ms) for entry in held])
+        return Taken(received=[self.ledger.renew(entry, now_ms + request.visibility_ms, now_ms) for entry in held])
 
     def find_held(self, retry: Invocation, attempts: Attempts, now_ms: int) -> list[Entry]:
         """Returns the messages that this retry would take over."""
@@ -248,8 +247,8 @@ class MemoryShard:
     def _take_ready(self, request: TakeRequest, now_ms: int) -> Taken:
         ledger, order = self.ledger, self.ledger.order
         room = min(request.count_max, request.in_flight_max - ledger.in_flight)
-        if self.residency is not _READY or not ledger.ready or room <= 0:
-            return Taken(received=[], residency=self.residency, is_over_limit=ledger.in_flight >= request.in_flight_max)
+        if not ledger.ready or self.residency is not _READY or room <= 0:
+            return Taken([], residency=self.residency, is_over_limit=ledger.in_flight >= request.in_flight_max)
         if interval_us := request.interval_us:
             slot_us = pace.find_slot_us(max(self.paced_us, request.paced_us), interval_us, now_ms)
             slot_us = pace.wait_after_fill(slot_us, self.filled_ms, now_ms)
@@ -260,9 +259,8 @@ class MemoryShard:
         dead: list[Received] = []
         expired: list[int] = []
         sent_max_ms = now_ms - request.retention_ms
-        until_ms = request.compute_deadline_ms(now_ms)
+        until_ms = now_ms + request.visibility_ms
         receive_count_max = request.receive_count_max or NEVER_MS
-        order.open_turn()
         while len(received) < room and len(dead) < DEAD_BATCH_MAX and len(expired) < EXPIRED_BATCH_MAX:
             entry = order.next(now_ms)
             if entry is None:
@@ -284,7 +282,7 @@ class MemoryShard:
         elif request.request_id and received:
             self._replays = self._replays or Replays(ledger)
             self._replays.keep(request, received, now_ms)
-        return Taken(received=received, dead=dead, expired=expired)
+        return Taken(received, dead, expired)
 
     def would_replay(self, request: TakeRequest, now_ms: int) -> bool:
         return self._replays is not None and bool(self._replays.find(request.request_id, now_ms))
@@ -375,12 +373,29 @@ class MemoryShard:
         self.ledger.add(entries, self.ledger.order.fill, now_ms)
 
     def remove(self, addresses: Sequence[int], now_ms: int) -> int:
+        """Removes the messages and leaves their tombstones. Returns how many the shard had."""
+        if self.skips and self.residency is _READY:
+            unknown = {one for one in addresses if one not in self.ledger.entries and not self.is_removed(one)}
+            self.skips.change -= len(unknown)
+        for address in addresses:
+            self._removed.add(address)
+            if address > self._highest_removed:
+                self._highest_removed = address
         return self.ledger.remove(addresses, now_ms)
+
+    def is_removed(self, address: int) -> bool:
+        return address in self._removed or address in self._removed_earlier
+
+    def age_tombstones(self, is_long_past: bool) -> None:
+        """Drops the old generation of tombstones, and with `is_long_past` the young one too."""
+        if (self._removed or self._removed_earlier) and self.residency is _READY:
+            self._removed, self._removed_earlier = set(), _NONE if is_long_past else self._removed
 
     def reveal(self, retention_ms: int, limit: int, now_ms: int, backoff: BackoffRule | None) -> Revealed:
         """Makes due messages ready or backs them off, and drops expired ones, up to `limit` in all."""
         ledger = self.ledger
-        ledger.set_retention(retention_ms)
+        if retention_ms != ledger.retention_ms:
+            ledger.set_retention(retention_ms)
         due: list[Entry] = []
         expired: list[int] = []
         backed_off = 0
@@ -424,9 +439,6 @@ class MemoryShard:
         among = list(entries) if state is State.READY else self.ledger.due.list_candidates()
         return await page_of(entries, among, state, after, limit)
 
-    def lookup(self, addresses: Sequence[int]) -> list[Entry | None]:
-        return [self.ledger.entries.get(address) for address in addresses]
-
     def counts(self, now_ms: int) -> Counts:
         ledger = self.ledger
         head = ledger.order.head()
@@ -441,21 +453,15 @@ class MemoryShard:
             noisy_groups=ledger.order.noisy_groups(now_ms),
         )
 
-    def close(self) -> dict[int, Entry]:
-        """Releases the shard's resources, and returns its entries for the caller to free (`Ledger.close`)."""
-        return self.ledger.close()
-
     def _is_outdated(self, request: TakeRequest) -> bool:
         return request.pool_version != self.pool_version and not 0 < request.pool_version < self.pool_version
 
-    def _filter_fresh(self, entries: Sequence[Entry], removed: Set[int]) -> list[Entry]:
+    def _filter_fresh(self, entries: Sequence[Entry]) -> list[Entry]:
         """Returns the entries that are neither known nor removed."""
-        return [entry for entry in self._exclude_removed(entries, removed) if entry.address not in self.ledger.entries]
-
-    def _exclude_removed(self, entries: Sequence[Entry], removed: Set[int]) -> Sequence[Entry]:
-        if not removed and not self.removed:
-            return entries
-        return [entry for entry in entries if entry.address not in removed and entry.address not in self.removed]
+        known, removed, earlier = self.ledger.entries, self._removed, self._removed_earlier
+        return [
+            one for one in entries if not (one.address in known or one.address in removed or one.address in earlier)
+        ]
 
     def _end_leases(self, entries: Sequence[Entry], ended_ms: int, backoff: BackoffRule | None, now_ms: int) -> None:
         if backoff is not None:

@@ -31,7 +31,8 @@ class StandardReadyQueue:
         self._main: deque[Entry] = deque()
         self._filled: list[Entry] = []
         self._tenants: Tenants | None = None
-        self._ready = self._in_flight = self._left = self._parkings_left = 0
+        self._ready = self._in_flight = self._left = 0
+        self._parkings_left = PARKED_PER_TAKE_MAX
 
     def join(self, entry: Entry, now_ms: int) -> None:
         if self._tenants is not None or entry.group is not None:
@@ -61,23 +62,23 @@ class StandardReadyQueue:
     def has_next(self) -> bool:
         return self._ready > 0
 
-    def open_turn(self) -> None:
-        self._parkings_left = PARKED_PER_TAKE_MAX
-
     def next(self, now_ms: int) -> Entry | None:
-        tenants = self._tenants
-        if tenants is None:
-            entry = self._pop_main()
-        else:
-            entry = self._pick(tenants, now_ms)
-            if entry is not None:
-                tenants.departed(entry)
+        tenants, main = self._tenants, self._main
+        entry = tenants.pop_quiet(now_ms) if tenants else None
+        while entry is None and main and self._parkings_left:
+            entry = main.popleft()
+            if entry.state is not _READY:
+                entry = None
+            elif tenants and tenants.park_if_noisy(entry, now_ms):
+                entry, self._parkings_left = None, self._parkings_left - 1
+        if tenants and (entry := entry or tenants.pop_noisy()):
+            tenants.departed(entry)
         if entry is not None:
             self._ready -= 1
         return entry
 
     def close_turn(self) -> None:
-        pass
+        self._parkings_left = PARKED_PER_TAKE_MAX
 
     def start(self, entry: Entry, now_ms: int) -> None:
         if self._tenants is None and entry.group is not None:
@@ -131,27 +132,6 @@ class StandardReadyQueue:
 
     def _begin_fairness(self, now_ms: int) -> None:
         self._tenants = Tenants(self._ready, self._in_flight, now_ms)
-
-    def _pop_main(self) -> Entry | None:
-        main = self._main
-        while main:
-            entry = main.popleft()
-            if entry.state is _READY:
-                return entry
-        return None
-
-    def _pick(self, tenants: Tenants, now_ms: int) -> Entry | None:
-        entry = tenants.pop_quiet(now_ms)
-        if entry is not None:
-            return entry
-        while self._parkings_left > 0:
-            entry = self._pop_main()
-            if entry is None:
-                break
-            if not tenants.park_if_noisy(entry, now_ms):
-                return entry
-            self._parkings_left -= 1
-        return tenants.pop_noisy()
 
     def _sweep(self) -> None:
         self._left = 0

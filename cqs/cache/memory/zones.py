@@ -82,13 +82,10 @@ class PoolReadyQueue:
     def has_next(self) -> bool:
         return self.pointers.head() is not None
 
-    def open_turn(self) -> None:
-        self._visited = 0
-
     def next(self, now_ms: int) -> Entry | None:
         """Takes out the next message: up to `dequeue_max` of the zone whose turn it is, then of the next zone. This is
         QuiCK's algorithm 2."""
-        self.close_turn()
+        self._account_for_taken()
         pointers = self.pointers
         if not (0 < self._visited < pointers.pool.dequeue_max and pointers.can_serve(self._zone)):
             zone = pointers.head()
@@ -104,6 +101,10 @@ class PoolReadyQueue:
         return entry
 
     def close_turn(self) -> None:
+        self._account_for_taken()
+        self._visited = 0
+
+    def _account_for_taken(self) -> None:
         """Accounts for what became of the last message: one that was expired or dead uses up no turn and no rate."""
         if self._taken is None:
             return

@@ -252,7 +252,7 @@ class Fallback(Mechanism):
                 now_ms, self.shared.rng, last.receive_number if last else 0, lead_ms
             ),
             received_ms=now_ms,
-            hidden_until_ms=request.compute_deadline_ms(now_ms),
+            hidden_until_ms=now_ms + request.visibility_ms,
         )
         if request.visibility_ms:
             self.leases.add(shard, *to_leases([received]))

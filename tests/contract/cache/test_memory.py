@@ -4,9 +4,9 @@ import random
 
 import pytest
 
-from cqs.cache.bodies import cost
 from cqs.cache.interface import Entry, QueueCache, State
 from cqs.cache.memory.cache import MemoryCache
+from cqs.cache.memory.ledger import cost
 from cqs.cache.memory.shard import EXPIRED_BATCH_MAX, PEEK_BATCH
 from cqs.model.message import Attribute, Message
 from cqs.model.sharding.shard import Shard
