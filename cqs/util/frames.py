@@ -1,6 +1,8 @@
 """Framing between the server and its child processes: the length of the data, then the data. Both ends run the same
 program on the same Python, so nothing is versioned or checked."""
 
+from __future__ import annotations
+
 import socket
 import struct
 from collections import deque
@@ -10,7 +12,8 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:  # A child starts sooner without asyncio.
     from asyncio import AbstractEventLoop
 
-_READ_BYTES = 1 << 18
+READ_BYTES = 1 << 16
+"""The size of one read. From 128 KiB on, glibc may map memory for each read, which makes it five times as dear."""
 _LENGTH = struct.Struct("<Q")
 
 
@@ -100,7 +103,7 @@ class FrameLink:
 
     def _receive(self) -> None:
         try:
-            data = self._link.recv(_READ_BYTES)
+            data = self._link.recv(READ_BYTES)
         except BlockingIOError:
             return
         except OSError:

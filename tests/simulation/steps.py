@@ -128,7 +128,7 @@ STEPS = {
         "coherence.recovery.suspect_cache.SuspectCache._read_store", answers(lambda *_: (set(), {})), (PLAIN, UNREACHED)
     ),
     "handoff": Step("coherence.recovery.handoff.Handoff.send", answers(), ("cut_off_from_cache for good",)),
-    "tombstones": Step("cache.memory.tombstones.Tombstones.add", returns(), plan=SLOW_FILLS),
+    "tombstones": Step("cache.memory.shard.MemoryShard.is_removed", returns(False), plan=SLOW_FILLS),
     "sweep": Step("coherence.recovery.sweep.Sweep.build_loops", returns([]), ("kill_node",)),
     "stored leases": Step(
         "coherence.loading.loader.to_entry",

@@ -174,15 +174,14 @@ class Ledger:
     def add(self, entries: Sequence[Entry], enqueue: Callable[[Entry, int], None], now_ms: int) -> None:
         """Adds the entries that are not known yet. An entry is hidden until its `visible_ms`; if that has passed and it
         is not in flight, it is ready and goes to `enqueue`. They keep their contents while the budget lasts."""
-        known, bodies = self.entries, self._bodies
-        reserve = (self._body_bytes + bodies.free_bytes) // _RESERVED_PART
+        known, free_bytes = self.entries, self._bodies.free_bytes
+        reserve = (self._body_bytes + free_bytes) // _RESERVED_PART
         for entry in entries:
             if entry.address in known:
                 continue
             known[entry.address] = entry
-            if entry.message is not None and bodies.free_bytes >= max(reserve, size := cost(entry.message)):
-                bodies.free_bytes -= size
-                self._body_bytes += size
+            if entry.message is not None and free_bytes >= reserve and (size := cost(entry.message)) <= free_bytes:
+                free_bytes -= size
             else:
                 entry.message = None
             if entry.visible_ms and (entry.visible_ms > now_ms or entry.state is _IN_FLIGHT):
@@ -190,6 +189,8 @@ class Ledger:
             else:
                 self._make_ready(entry)
                 enqueue(entry, now_ms)
+        self._body_bytes += self._bodies.free_bytes - free_bytes
+        self._bodies.free_bytes = free_bytes
 
     def find_bodiless(self, start: int, count: int) -> list[int]:
         """Returns the addresses for `QueueCache.find_bodiless`."""

@@ -458,10 +458,7 @@ class MemoryShard:
 
     def _filter_fresh(self, entries: Sequence[Entry]) -> list[Entry]:
         """Returns the entries that are neither known nor removed."""
-        known, removed, earlier = self.ledger.entries, self._removed, self._removed_earlier
-        return [
-            one for one in entries if not (one.address in known or one.address in removed or one.address in earlier)
-        ]
+        return [one for one in entries if one.address not in self.ledger.entries and not self.is_removed(one.address)]
 
     def _end_leases(self, entries: Sequence[Entry], ended_ms: int, backoff: BackoffRule | None, now_ms: int) -> None:
         if backoff is not None:

@@ -37,9 +37,8 @@ from cqs.store.sqlite.errors import check_writable, translate_error
 from cqs.store.sqlite.jobs import Append, Delete, Job, Leases, run_batch
 from cqs.store.sqlite.schema import connect
 from cqs.store.sqlite.writer import Writer
-from cqs.util.frames import framed, take_frames
+from cqs.util.frames import READ_BYTES, framed, take_frames
 
-_READ_BYTES = 1 << 18
 _ATTRIBUTES = Message.__struct_fields__.index("attributes")
 
 
@@ -54,7 +53,7 @@ def serve(link: socket.socket, file: Path) -> None:
         return
     _reply(link, writer, [])
     held = bytearray()
-    while incoming := link.recv(_READ_BYTES):
+    while incoming := link.recv(READ_BYTES):
         held += incoming
         for data in take_frames(held):
             jobs = list(map(_restore_job, marshal.loads(data)))
@@ -95,7 +94,7 @@ def _bind_quickly() -> None:
 
 def _wait_for_file(link: socket.socket) -> str:
     """Returns the file's name, or "" if the server has ended first. The lock that comes with it stays open."""
-    name, locks, _, _ = socket.recv_fds(link, _READ_BYTES, 1)
+    name, locks, _, _ = socket.recv_fds(link, READ_BYTES, 1)
     return os.fsdecode(name) if locks else ""
 
 
