@@ -1,7 +1,8 @@
 """What all mechanisms of this package work with."""
 
 import random
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from typing import dataclass_transform
 
 from cqs.cache.interface import QueueCache
 from cqs.cache.long_poll import Waiters
@@ -41,12 +42,16 @@ class Shared:
     """Whether the leases of standard queues are stored, too."""
 
 
+@dataclass_transform(eq_default=False, kw_only_default=True, field_specifiers=(field,))
 @dataclass(eq=False)
 class Mechanism:
-    """The base of each mechanism, whose own fields name the mechanisms that it uses, and are keyword-only. The common
-    components are also attributes, so that a call pays for one lookup."""
+    """The base of each mechanism. A subclass is a dataclass, whose own fields name the mechanisms that it uses, and are
+    keyword-only. The common components are also attributes, so that a call pays for one lookup."""
 
     shared: Shared
+
+    def __init_subclass__(cls) -> None:
+        dataclass(cls, eq=False, kw_only=True)
 
     def __post_init__(self) -> None:
         shared = self.shared

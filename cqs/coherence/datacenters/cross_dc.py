@@ -17,7 +17,6 @@ has filled its cache without it. The sweep, a slow scan for stored messages that
 
 import contextlib
 from collections.abc import Iterable
-from dataclasses import dataclass
 
 from cqs.cluster.homes import TAKEN, Homes
 from cqs.coherence.entries import Entries
@@ -37,7 +36,6 @@ BATCH = 500
 REPLICATION_MS = 60_000
 
 
-@dataclass(eq=False, kw_only=True)
 class CrossDatacenter(Mechanism):
     """Follows the moves of homes, and gets messages that were sent elsewhere into their home's cache. Does nothing
     where the store has one data centre."""

@@ -7,7 +7,6 @@ new, and nobody has seen its shard.
 """
 
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
 
 from cachetools import TTLCache
 from msgspec.structs import replace
@@ -31,7 +30,6 @@ MOVE_MS = 60_000
 _CACHED_MAX = 10_000
 
 
-@dataclass(eq=False, kw_only=True)
 class FaultRecorder(Mechanism):
     """Records outages, lost caches and restarts in the journal, so that the audit can explain their effects. Does
     nothing before `attach`, and never raises."""

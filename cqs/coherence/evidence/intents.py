@@ -12,7 +12,6 @@ Without a journal nothing is opened, and only `delete` and `fail_delete` do anyt
 import asyncio
 from collections.abc import Sequence
 from contextlib import AbstractContextManager, nullcontext
-from dataclasses import dataclass
 
 from cqs.coherence.evidence.settling import Settler
 from cqs.coherence.shared import Mechanism
@@ -30,7 +29,6 @@ _DATED = frozenset((Write.DELETE, Write.EXPIRE, Write.PURGE))
 """The writes whose events may come for a message that was lost before, so that their time matters to the audit."""
 
 
-@dataclass(eq=False, kw_only=True)
 class Intents(Mechanism):
     """Opens and closes this node's intents. What a `begin` returns must be passed once to `end`, `fail` or `doubt`.
     Only `delete` blocks or raises."""

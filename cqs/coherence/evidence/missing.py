@@ -13,7 +13,6 @@ because a purge is reported only seconds after it has taken effect:
 
 from collections import deque
 from collections.abc import Sequence
-from dataclasses import dataclass
 
 from cqs.coherence.evidence.settling import find_generation
 from cqs.coherence.shared import Mechanism
@@ -26,7 +25,6 @@ BATCHES_MAX = 1_000
 _WORK = Work("missing messages", "The journal does not record which messages are gone from the store.")
 
 
-@dataclass(eq=False, kw_only=True)
 class MissingMessages(Mechanism):
     """Confirms and records missing messages; without a journal it reads nothing. What exceeds BATCHES_MAX, or can't be
     confirmed in an outage, is left to the census."""

@@ -2,7 +2,6 @@
 recorded as dirty, and repaired later."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from time import perf_counter_ns
 
 from cqs.cache.interface import Entry, Received, Residency, State
@@ -22,7 +21,6 @@ from cqs.model.queue import Queue
 from cqs.model.sharding.shard import shard_of
 
 
-@dataclass(eq=False, kw_only=True)
 class CacheUpdates(Mechanism):
     """Applies stored sends and deletes to the cache, and wakes the receives that wait for them."""
 

@@ -14,7 +14,6 @@ Leases by the new time can't be told from those by the old. So none is given or 
 """
 
 import asyncio
-from dataclasses import dataclass
 
 from msgspec.structs import replace
 
@@ -36,7 +35,6 @@ SETTLE_S = 0.1
 """By then, receives that were under way have handed their leases to the store."""
 
 
-@dataclass(eq=False, kw_only=True)
 class Deadlines(Mechanism):
     """Moves leases and delays back after the clock was set back, so that they do not end late. Coroutines raise
     StoreUnavailable, OutcomeUnknown; the next call goes on where this one failed."""

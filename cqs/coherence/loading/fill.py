@@ -26,7 +26,7 @@ They reappear when that data centre returns, and then the sweep finds them.
 
 import contextlib
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from functools import partial
 from time import perf_counter_ns
 
@@ -60,7 +60,6 @@ _log = structlog.get_logger("cqs.fill")
 _WORK = Work("fill", "Some queues are not loaded into the cache, and may deliver nothing.", is_urgent=True)
 
 
-@dataclass(eq=False, kw_only=True)
 class Filler(Mechanism):
     """Loads absent shards from the store into the cache: at their first use, at a start, and after a loss."""
 

@@ -91,7 +91,6 @@ class Load:
         return Overflow(start=ids.END, count=deferred.hidden + deferred.blocked, notes=notes)
 
 
-@dataclass(eq=False, kw_only=True)
 class Loader(Mechanism):
     """Scans a shard in the store, and adds its messages to the cache for as long as the window has room."""
 

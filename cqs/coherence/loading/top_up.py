@@ -16,7 +16,6 @@ counts the store.
 """
 
 from contextlib import suppress
-from dataclasses import dataclass
 
 import structlog
 from cachetools import TTLCache
@@ -49,7 +48,6 @@ _log = structlog.get_logger("cqs.fill")
 _WORK = Work("top up", "Some deep queues deliver only what is already cached.", is_urgent=True)
 
 
-@dataclass(eq=False, kw_only=True)
 class TopUps(Mechanism):
     """Loads more of a deep shard into the cache as receives empty its window. Unless stated otherwise, coroutines raise
     CacheUnavailable, StoreUnavailable, OutcomeUnknown."""

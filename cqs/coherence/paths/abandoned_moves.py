@@ -1,7 +1,6 @@
 """Cleans up after a cluster's node that died during a move. One server's start refills its cache instead."""
 
 from collections.abc import AsyncIterator, Sequence
-from dataclasses import dataclass
 
 from cqs.cache.interface import Entry, Outcome, State, Ticket
 from cqs.coherence.loading.cache_updates import CacheUpdates
@@ -14,7 +13,6 @@ from cqs.model.sharding.shard import shard_of
 POP_POLL_S = 0.25
 
 
-@dataclass(eq=False, kw_only=True)
 class AbandonedMoves(Mechanism):
     """Corrects the cache of a move's source. Methods raise CacheUnavailable, StoreUnavailable."""
 

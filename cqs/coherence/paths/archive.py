@@ -13,7 +13,6 @@ the same message, and so may the repeat of a delete whose node died half-way.
 import asyncio
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from functools import partial
 from operator import attrgetter
 
@@ -46,7 +45,6 @@ _WORK = Work("archive", "Deleted messages do not reach their archive.", is_urgen
 _log = structlog.get_logger("cqs.archive")
 
 
-@dataclass(eq=False, kw_only=True)
 class Archive(Mechanism):
     """Deletes as `WritePath` does, with the same contracts, and keeps the messages of a queue that has an archive."""
 

@@ -17,7 +17,6 @@ have happened. A delete does the same if the cache did not know its messages:
 """
 
 from collections.abc import Awaitable, Coroutine, Sequence
-from dataclasses import dataclass
 from operator import attrgetter
 
 from cqs.cache.interface import Entry
@@ -38,7 +37,6 @@ STORED = (
 )
 
 
-@dataclass(eq=False, kw_only=True)
 class ClusterWritePath(WritePath):
     """Writes the sends and deletes of a cluster's node."""
 

@@ -7,7 +7,6 @@ worker has rejected it.
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 
 from msgspec.structs import replace
 
@@ -23,7 +22,6 @@ from cqs.model.queue import Queue
 from cqs.store.interface import Move
 
 
-@dataclass(eq=False, kw_only=True)
 class DeadLetters(Mechanism):
     """Moves messages to a dead-letter queue, with their ids and past receives. Methods hold a few bodies at a time, and
     raise CacheUnavailable, StoreUnavailable, or QueueDoesNotExist or TargetGone if the target was deleted or purged.

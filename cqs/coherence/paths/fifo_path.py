@@ -11,7 +11,6 @@ while the cache is behind, only a few sends may be under way, and the others are
 from collections import Counter
 from collections.abc import Awaitable, Sequence
 from contextlib import nullcontext
-from dataclasses import dataclass
 
 import msgspec
 
@@ -39,7 +38,6 @@ SENDS_WHILE_BEHIND = 4
 the server busy would stop all sends."""
 
 
-@dataclass(eq=False, kw_only=True)
 class FifoPath(Mechanism):
     """Deduplicates, numbers and stores the messages sent to FIFO queues. Unless stated otherwise, methods raise
     StoreUnavailable if nothing was changed, and OutcomeUnknown if that is not known."""

@@ -14,7 +14,6 @@ store would otherwise take a shortened lease for an extension that the cache has
 
 from collections.abc import Sequence
 from contextlib import AbstractContextManager
-from dataclasses import dataclass
 from functools import partial
 
 from cqs.cache.interface import Outcome, State, Ticket
@@ -51,7 +50,6 @@ class QueuePurged(Exception):
         self.queue = queue
 
 
-@dataclass(eq=False, kw_only=True)
 class LeasePath(Mechanism):
     """Checks leases before deletes, and changes the visibility timeouts of received messages. Unless stated otherwise,
     methods raise StoreUnavailable if nothing was changed, and OutcomeUnknown if that is not known."""

@@ -18,7 +18,6 @@ between a reservation and its append, both messages may be stored.
 
 import contextlib
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass
 from functools import partial
 
 from cqs.cache.interface import KeyClaim, Outcome, Residency, State, Ticket
@@ -47,7 +46,6 @@ CANCEL_HOLD_MS = 30_000
 _REQUEUE_UNCONFIRMED = "The requeue was stored, but the cache did not confirm it, so it may not have taken effect."
 
 
-@dataclass(eq=False, kw_only=True)
 class Pools(Mechanism):
     """Carries out keyed sends, requeues and cancels on pools. Methods raise StoreUnavailable if nothing was changed,
     OutcomeUnknown if that is not known, and ServiceUnavailable if they need a ready cache and there is none."""

@@ -30,7 +30,6 @@ names this one as the home. For the same reason nothing is popped from the store
 import asyncio
 from collections.abc import Callable, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
-from dataclasses import dataclass
 
 import structlog
 from msgspec.structs import replace
@@ -54,7 +53,6 @@ LEASE_MS = TOMBSTONE_MS // 2
 _log = structlog.get_logger("cqs.pop")
 
 
-@dataclass(eq=False, kw_only=True)
 class PopPath(Mechanism):
     """Deletes messages before a receive returns them, so that each is delivered at most once. The listener hears of a
     pop as a receive and a delete, and of a lost message as given back; `is_pop` marks both. Messages that a pop

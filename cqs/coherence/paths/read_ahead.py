@@ -17,7 +17,6 @@ and pools are left out, since their next messages depend on what consumers do.
 
 from collections.abc import Collection, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 
 from cqs.cache.interface import CONTENT_BYTES_MAX
 from cqs.coherence.retries.interface import Retries
@@ -43,7 +42,6 @@ SHARDS_MAX = 10_000
 _WORK = Work("read ahead", "Receives from a refilled queue are slower.", is_urgent=True)
 
 
-@dataclass(eq=False, kw_only=True)
 class ReadAhead(Mechanism):
     """Keeps the bodies of a standard shard's next messages in the cache, while this node takes messages from it."""
 

@@ -10,7 +10,6 @@ cache is absent (`without_cache`), may have missed a change (`suspect_cache`), o
 """
 
 import contextlib
-from dataclasses import dataclass
 from functools import partial
 from time import perf_counter_ns
 
@@ -50,7 +49,6 @@ DAMAGED_MS = 60_000
 """After this long, a damaged message that stops its group is read again."""
 
 
-@dataclass(eq=False, kw_only=True)
 class ReadPath(Mechanism):
     """Takes a shard's messages for a receive, adds their contents, and stores their leases. Methods that return
     messages raise StoreUnavailable, OutcomeUnknown."""

@@ -12,7 +12,6 @@ with the registration for wake-ups: no send pays for the list, and no crash betw
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass
 
 from cqs.cache.interface import TakeRequest
 from cqs.coherence.queues.registry_sync import RegistrySync
@@ -28,7 +27,6 @@ from cqs.model.sharding.routing import find_shard
 from cqs.model.sharding.shard import Shard, shard_of
 
 
-@dataclass(eq=False, kw_only=True)
 class ShardRouter(Mechanism):
     """Chooses the shard of a queue for each send, receive and receipt handle. A shard is returned as its number, or as
     the queue standing for it (`Queue.with_shard`)."""

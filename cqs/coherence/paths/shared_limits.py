@@ -12,7 +12,6 @@ the other shards have used:
     takes m from shard 0            takes n from shard 1            2 in flight, with a concurrency of 1
 """
 
-from dataclasses import dataclass
 
 from msgspec.structs import replace
 
@@ -32,7 +31,6 @@ _BUSY = Taken(received=[], is_over_limit=True, wait_ms=10)
 _UNKNOWN = Taken(received=[], is_over_limit=True, wait_ms=1_000)
 
 
-@dataclass(eq=False, kw_only=True)
 class SharedLimits(Mechanism):
     """Takes messages from one of several shards, within the limits of their queue."""
 

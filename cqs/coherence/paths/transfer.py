@@ -23,7 +23,6 @@ source. Each purge starts a new generation of a queue, and a message moved to an
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
-from dataclasses import dataclass
 from typing import NamedTuple
 
 import msgspec
@@ -65,7 +64,6 @@ class _Moved(NamedTuple):
     opened: Sequence[Intent]
 
 
-@dataclass(eq=False, kw_only=True)
 class Transfer(Mechanism):
     """Takes messages from one queue and moves them to another, in the store and then in the cache. Methods raise
     CacheUnavailable, StoreUnavailable."""

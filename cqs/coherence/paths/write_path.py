@@ -15,7 +15,6 @@ A cluster adds `cqs.coherence.paths.cluster_write_path`.
 
 import asyncio
 from collections.abc import Awaitable, Sequence
-from dataclasses import dataclass
 from time import perf_counter_ns
 
 from cqs.coherence.evidence.intents import Intents
@@ -35,7 +34,6 @@ from cqs.model.sharding.shard import shard_of
 from cqs.telemetry.audit.intent import Intent
 
 
-@dataclass(eq=False, kw_only=True)
 class WritePath(Mechanism):
     """Writes sends and deletes to the store, and then to the cache. Unless stated otherwise, methods raise
     StoreUnavailable if nothing was changed, and OutcomeUnknown if that is not known."""

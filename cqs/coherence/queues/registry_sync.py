@@ -6,7 +6,6 @@ the other nodes (`cqs.coherence.queues.cluster_registry`).
 
 import contextlib
 from collections.abc import Callable
-from dataclasses import dataclass
 
 from cqs.coherence.shared import Mechanism
 from cqs.errors import CacheUnavailable, QueueDoesNotExist
@@ -14,7 +13,6 @@ from cqs.model.queue import Queue, QueueName, name_of_arn
 from cqs.model.sharding.shard import Shard, shard_of
 
 
-@dataclass(eq=False, kw_only=True)
 class RegistrySync(Mechanism):
     """Finds queues, and keeps the cache in step with the registry. Methods that read may raise StoreUnavailable."""
 

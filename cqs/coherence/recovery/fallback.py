@@ -54,7 +54,6 @@ again.
 
 from collections.abc import Callable, Container, Iterable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from functools import partial
 
 from msgspec.structs import replace
@@ -90,7 +89,6 @@ CHOICES_MAX = 3
 Held = list[Received]
 
 
-@dataclass(eq=False, kw_only=True)
 class Fallback(Mechanism):
     """Takes messages, and checks and changes leases, directly in the store while the cache cannot. Methods raise
     StoreUnavailable, OutcomeUnknown."""

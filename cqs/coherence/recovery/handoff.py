@@ -17,7 +17,6 @@ dirty as a whole, B drops it, so that it is refilled.
 """
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 
 import structlog
 
@@ -46,7 +45,6 @@ to be dead by then."""
 _log = structlog.get_logger("cqs.handoff")
 
 
-@dataclass(eq=False, kw_only=True)
 class Handoff(Mechanism):
     """Asks other nodes to repair a cache that this one can't reach, and does such repairs for them. Methods raise
     StoreUnavailable, OutcomeUnknown."""

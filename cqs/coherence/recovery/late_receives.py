@@ -7,7 +7,6 @@ checks m with a slow store …        30 s later: ready
 renews the lease ─────────────────► hidden for 30 s          without that: takes m, and both deliver it
 """
 
-from dataclasses import dataclass
 
 from msgspec.structs import replace
 
@@ -23,7 +22,6 @@ LATE_S = 2.0
 """A receive that is quicker is never late, however short its timeout."""
 
 
-@dataclass(eq=False, kw_only=True)
 class LateReceives(Mechanism):
     """Renews the leases that a receive from a standard queue or a pool has used up by half or more."""
 

@@ -6,7 +6,6 @@ that is repeated with it gets the same messages."""
 
 import contextlib
 from collections.abc import Sequence
-from dataclasses import dataclass
 
 from cqs.cache.interface import Outcome, Received, Residency
 from cqs.coherence.entries import to_released_lease
@@ -26,7 +25,6 @@ _DELIVER, _RELEASE = "deliver", "release"
 _WORK = Work("lost leases", "Messages of failed receives return only after their visibility timeout.")
 
 
-@dataclass(eq=False, kw_only=True)
 class LostLeases(Mechanism):
     """Checks that a FIFO receive still holds its leases, and releases the messages that it must not deliver."""
 

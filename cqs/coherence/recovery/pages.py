@@ -140,7 +140,6 @@ class Page:
         return ids.partition_of(address) in self.foreign_partitions
 
 
-@dataclass(eq=False, kw_only=True)
 class Pages(Mechanism):
     """Chooses the messages that receives try to take from the store. A shard has one page on each node."""
 

@@ -5,7 +5,6 @@ the margin for takes of uneven length, and for nodes that disagree on who is ali
 """
 
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
 from math import ceil
 
 from cachetools import LRUCache
@@ -18,7 +17,6 @@ TURN_MS_MIN = 100
 _QUEUES_MAX = 10_000
 
 
-@dataclass(eq=False, kw_only=True)
 class RateShares(Mechanism):
     """Limits this node's takes from the store to its share of each queue's rate."""
 

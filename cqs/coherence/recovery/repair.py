@@ -20,7 +20,6 @@ A shard serves again only after its repair:
 import asyncio
 from collections.abc import Container, Sequence
 from copy import copy
-from dataclasses import dataclass
 
 import structlog
 
@@ -50,7 +49,6 @@ SHARDS_AT_ONCE = 16
 _log = structlog.get_logger("cqs.repair")
 
 
-@dataclass(eq=False, kw_only=True)
 class Repair(Mechanism):
     """Corrects the cache from the store for each dirty address, so that its shard can serve again."""
 

@@ -23,7 +23,6 @@ import heapq
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
 
 from cqs.coherence.loading.fill import Filler
 from cqs.coherence.queues.activity import Activity
@@ -47,7 +46,6 @@ POLLS_A_SECOND, POLL_S_MAX = 50, 10.0
 _WORK = Work("search", "Quiet queues deliver nothing until the cache is back.", is_urgent=True)
 
 
-@dataclass(eq=False, kw_only=True)
 class Searches(Mechanism):
     """Decides which receives may search the store, and searches for the others in the background."""
 

@@ -3,7 +3,6 @@
 A cache is suspect if it may have missed a delete, a purge or a lease."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 
 from msgspec.structs import replace
 
@@ -22,7 +21,6 @@ from cqs.model.sharding.shard import shard_of
 from cqs.store.interface import Lease, Stored
 
 
-@dataclass(eq=False, kw_only=True)
 class SuspectCache(Mechanism):
     """Filters out of a take the messages that the store shows as deleted, purged or leased to another receiver. Methods
     raise StoreUnavailable, OutcomeUnknown."""

@@ -93,7 +93,6 @@ class _Backlog:
         )
 
 
-@dataclass(eq=False, kw_only=True)
 class Sweep(Mechanism):
     """Scans the store for messages that the cache lacks, puts them back, and counts them. A queue whose cache or rows
     can't be read is skipped."""

@@ -14,7 +14,6 @@ the cache last delivered, nor the cache when the store did.
 """
 
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass
 from functools import partial
 
 import msgspec
@@ -48,7 +47,6 @@ class FromStore(msgspec.Struct, frozen=True):
 Retake = Callable[..., Awaitable[Taken | FromStore]]
 
 
-@dataclass(eq=False, kw_only=True)
 class WithoutCache(Mechanism):
     """Decides whether a take that the cache could not serve goes to the store, waits for a fill, or gets nothing.
     Methods raise StoreUnavailable, OutcomeUnknown."""

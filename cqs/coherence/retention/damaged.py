@@ -10,7 +10,6 @@ Nothing of this is stored. After a restart the message is in the cache again, an
 
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import dataclass
 
 import structlog
 
@@ -29,7 +28,6 @@ CHECKED_AT_ONCE = 500
 _log = structlog.get_logger("cqs.damage")
 
 
-@dataclass(eq=False, kw_only=True)
 class DamagedMessages(Mechanism):
     """Reports the unreadable messages that this node has met, and has them deleted when they expire."""
 

@@ -18,7 +18,6 @@ dead-letters expired messages loses none, so it holds only those whose retention
 import asyncio
 import math
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass
 from itertools import islice
 from typing import NamedTuple
 
@@ -63,7 +62,6 @@ class _Hold(NamedTuple):
     lacks_target: bool
 
 
-@dataclass(eq=False, kw_only=True)
 class Expiry(Mechanism):
     """Deletes or dead-letters the messages whose retention has ended. Works in the background, one batch at a time, so
     that a million messages expiring at once delay no send."""

@@ -38,7 +38,6 @@ counts for nothing once two attempts have one number, or an attempt began after 
 from collections import deque
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from itertools import batched, combinations
 from typing import NamedTuple
 
@@ -73,7 +72,6 @@ class Attempt(NamedTuple):
     invocation: Invocation | None
 
 
-@dataclass(eq=False, kw_only=True)
 class ClusterRetries(Retries):
     """Finds the stored copy for a repeated send, and discards second copies. An unreachable cache knows no send, so
     every copy then stays."""

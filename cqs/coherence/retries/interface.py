@@ -7,7 +7,6 @@ itself, and `cluster` for one of several nodes. FIFO sends need neither, since t
 """
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
 from typing import Protocol
 
 from cqs.cache.interface import Received
@@ -40,7 +39,6 @@ Parts = Sequence[tuple[Queue, Sequence[Invoked]]]
 Appends = Sequence[tuple[Queue, Sequence[Message]]]
 
 
-@dataclass(eq=False, kw_only=True)
 class Retries(Mechanism):
     """Makes a send that is retried take effect once. Belongs to the event loop. Only `find_earlier` and
     `withdraw_answered` raise."""

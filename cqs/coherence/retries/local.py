@@ -15,7 +15,6 @@ only if a retry arrives while it is under way.
 
 import asyncio
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 
 from cqs.coherence.retries.interface import Appends, Earlier, Invoked, Parts, Retries
 from cqs.errors import QueueDoesNotExist
@@ -25,7 +24,6 @@ from cqs.store.recent_sends import RecentSends
 WAITS_MAX = 32
 
 
-@dataclass(eq=False, kw_only=True)
 class LocalRetries(Retries):
     """Tracks the sends that are under way; `recent` has those that have ended."""
 

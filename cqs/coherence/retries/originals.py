@@ -2,7 +2,6 @@
 a cluster needs this: if one server dies between append and put, its start refills the cache."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 
 from cqs.coherence.entries import Entries
 from cqs.coherence.loading.cache_updates import CacheUpdates
@@ -16,7 +15,6 @@ from cqs.model.queue import Queue
 from cqs.model.sharding.shard import shard_of
 
 
-@dataclass(eq=False, kw_only=True)
 class Originals(Mechanism):
     """Makes sure that the original of a duplicate send can be received. Unless stated otherwise, methods raise
     StoreUnavailable if nothing was changed, and OutcomeUnknown if that is not known."""

@@ -7,7 +7,6 @@ node has stored and not recorded.
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 
 from cqs.cache.interface import Residency
 from cqs.coherence.retries.cluster import Attempt, ClusterRetries
@@ -28,7 +27,6 @@ READ_MAX = 2_000
 """The most messages whose contents one scan reads."""
 
 
-@dataclass(eq=False, kw_only=True)
 class ReplacedCopies(Mechanism):
     """Discards replaced copies in the background. What it misses is left to the receive that meets it."""
 

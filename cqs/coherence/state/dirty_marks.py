@@ -53,7 +53,6 @@ import asyncio
 import contextlib
 import math
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 from weakref import WeakValueDictionary
 
 import structlog
@@ -84,7 +83,6 @@ REMOVED_AT_ONCE = 32
 _log = structlog.get_logger("cqs.marks")
 
 
-@dataclass(eq=False, kw_only=True)
 class DirtyMarks(Mechanism):
     """Warns other nodes, through marks in the store, that a shard's cache may be wrong, and reads their warnings. Times
     are of the monotonic clock. Unless stated otherwise, coroutines raise StoreUnavailable, OutcomeUnknown."""

@@ -22,7 +22,6 @@ fence: it carries no content, and whoever needs that reads it from the store.
 """
 
 from collections.abc import Awaitable, Sequence
-from dataclasses import dataclass
 
 import msgspec
 
@@ -50,7 +49,6 @@ class ObservedEpoch(msgspec.Struct, frozen=True, gc=False):
     at_s: float
 
 
-@dataclass(eq=False, kw_only=True)
 class Epochs(Mechanism):
     """Remembers each shard's last epoch, and fences puts with it so that no deleted message returns after a refill."""
 

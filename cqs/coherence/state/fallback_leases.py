@@ -28,7 +28,6 @@ number there. So each lease is looked up before it is forgotten:
 import random
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
 
 from cqs.cache.interface import Entry, Outcome, Received, Residency, State, Ticket
 from cqs.coherence.entries import Entries, to_released_lease
@@ -48,7 +47,6 @@ _GAP_MAX = 1_024
 _Reconcile = Callable[[Queue, Sequence[int]], Awaitable[None]]
 
 
-@dataclass(eq=False, kw_only=True)
 class FallbackLeases(Mechanism):
     """Remembers, by shard and address, the leases that this node gave from the store, copies such leases into the
     cache, and withdraws those of undelivered messages. Coroutines raise StoreUnavailable, OutcomeUnknown."""

@@ -21,7 +21,6 @@ A node with peers can't know that a queue is empty, and none is idle here (`cqs.
 import asyncio
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from weakref import WeakValueDictionary
 
 from cqs.cache.interface import RESERVATION_MS, SURVEYED_MAX, Counts, QueueCache, Residency, ShardState, ShardSummary
@@ -43,7 +42,6 @@ DROPPED_AT_ONCE = 500
 _EMPTY = ShardSummary(ShardState(Residency.READY, 0), Counts())
 
 
-@dataclass(eq=False, kw_only=True)
 class IdleQueues(Mechanism):
     """Drops the shards of empty, unused queues from the cache, and recreates them before a write. No queue is idle
     before `begin`."""

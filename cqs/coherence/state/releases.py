@@ -2,7 +2,6 @@
 
 import contextlib
 from collections.abc import Sequence
-from dataclasses import dataclass
 
 from cqs.cache.interface import Received
 from cqs.coherence.entries import to_released_lease
@@ -13,7 +12,6 @@ from cqs.model.queue import Queue
 from cqs.model.sharding.shard import shard_of
 
 
-@dataclass(eq=False, kw_only=True)
 class Releases(Mechanism):
     """Makes messages ready again that a receive has taken and does not deliver."""
 

@@ -5,7 +5,6 @@ A window has at most `size` ready messages. Pools and fair queues can give turns
 windows end only with its memory. That also holds for delayed messages.
 """
 
-from dataclasses import dataclass
 
 from cqs.cache.interface import Window
 from cqs.coherence.shared import Mechanism
@@ -15,7 +14,6 @@ from cqs.model.sharding.shard import shard_of
 UNLIMITED = 1 << 40
 
 
-@dataclass(eq=False, kw_only=True)
 class Windows(Mechanism):
     """Decides how many of a shard's messages the cache may hold."""
 
