@@ -83,8 +83,9 @@ class CacheUpdates(Mechanism):
             if queue.layout is not None:
                 self.waiters.ready_shards.add(queue)
             self.waiters.wake(queue.uid, len(entries), queue.shard)
-        if residency is Residency.ABSENT:
+        if residency is Residency.ABSENT or (self.idle.active is not None and shard not in self.idle.active):
             self.idle.mark_written(shard)
+        if residency is Residency.ABSENT:
             self.filler.start(queue)
         return residency is Residency.READY
 

@@ -10,7 +10,7 @@ from cqs.cache.interface import Counts, Residency
 from cqs.cache.router import Router
 from cqs.cluster.cluster import build_standalone
 from cqs.coherence.state.idle import IDLE_S
-from cqs.errors import OutcomeUnknown
+from cqs.errors import CacheUnavailable, OutcomeUnknown
 from cqs.model.message import Attribute
 from cqs.model.queue import Queue, QueueName, Redrive
 from cqs.model.sharding.shard import shard_of
@@ -193,6 +193,23 @@ async def test_send_during_an_eviction_is_received(turns: int) -> None:
 
     await bench.send(queue, "one")
     await evicting
+
+    assert await bench.bodies(queue) == ["one"]
+
+
+async def test_append_that_outlasts_an_eviction_whose_drop_fails_is_received() -> None:
+    bench = await make_bench()
+    queue = await bench.create("orders")
+    append = bench.store.append
+
+    async def hanging(*given: object) -> None:
+        bench.cache.fail("drop", CacheUnavailable("away"))
+        with pytest.raises(CacheUnavailable):
+            await rest(bench)
+        await append(*given)
+
+    with mock.patch.object(bench.store, "append", hanging):
+        await bench.send(queue, "one")
 
     assert await bench.bodies(queue) == ["one"]
 
