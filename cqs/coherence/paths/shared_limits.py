@@ -12,7 +12,6 @@ the other shards have used:
     takes m from shard 0            takes n from shard 1            2 in flight, with a concurrency of 1
 """
 
-
 from msgspec.structs import replace
 
 from cqs.cache.interface import Residency, ShardSummary, Taken, TakeRequest

@@ -7,7 +7,6 @@ checks m with a slow store …        30 s later: ready
 renews the lease ─────────────────► hidden for 30 s          without that: takes m, and both deliver it
 """
 
-
 from msgspec.structs import replace
 
 from cqs.cache.interface import Outcome, Received

@@ -5,7 +5,6 @@ A window has at most `size` ready messages. Pools and fair queues can give turns
 windows end only with its memory. That also holds for delayed messages.
 """
 
-
 from cqs.cache.interface import Window
 from cqs.coherence.shared import Mechanism
 from cqs.model.queue import Queue
