@@ -42,6 +42,7 @@ from cqs.store.cassandra.driver.session import Session
 from cqs.store.cassandra.statements import Row, Write, whole
 from cqs.store.cassandra.write_batcher import WriteBatcher, together
 from cqs.store.interface import Lease, Stored
+from cqs.store.rows import TAIL_BITS, TAIL_MASK
 from cqs.util.aio import run_concurrently
 from cqs.util.clock import Clock
 
@@ -129,9 +130,8 @@ class Leases:
     async def _write_living(self, storage_id: int, leases: Sequence[Lease], now_ms: int) -> None:
         minutes: dict[int, list[Write]] = {}
         for one in leases:
-            minute = one.hidden_until_ms // MINUTE_MS
-            ttl_s = (one.hidden_until_ms - now_ms + LEASE_KEPT_MS) // 1_000
-            key = (storage_id, minute, ids.key_of(one.address), ids.tail_of(one.address), one.receive_number)
+            minute, ttl_s = one.hidden_until_ms // MINUTE_MS, (one.hidden_until_ms - now_ms + LEASE_KEPT_MS) // 1_000
+            key = (storage_id, minute, one.address >> TAIL_BITS, one.address & TAIL_MASK, one.receive_number)
             values = (*key, one.hidden_until_ms, one.receive_count, one.first_receive_ms, ttl_s, one.handed_us)
             minutes.setdefault(minute, []).append(Write(cql.INSERT_LEASE, values))
         if new := [minute for minute in minutes if (storage_id, minute) not in self._noted]:

@@ -15,6 +15,7 @@ import pytest
 from cassandra.cluster import _clusters_for_shutdown
 
 from cqs.errors import OutcomeUnknown, StoreUnavailable
+from cqs.model.ids import INCARNATION_BITS
 from cqs.model.queue import Queue
 from cqs.store.cassandra import CassandraStore, Options
 from cqs.testing.clock import ManualClock
@@ -144,7 +145,7 @@ class TestPausedNode(OnCassandra):
         message = make.message()
         writes = (
             brief.append(queue, [message]),
-            brief.delete(queue, [make.address()]),
+            brief.delete(queue, [make.address() | 1 << INCARNATION_BITS]),  # Not in the lease's lane.
             brief.lease(queue, [lease_of(message)]),
             brief.create(make.queue("another")),
         )

@@ -198,11 +198,11 @@ class DirectWriter:
 
     def _choose_pool(self, partition_key: bytes) -> Any:
         """Returns the driver's pool of the partition's least busy live replica here; None if there is none."""
-        pools = []
+        pools, has_avoided = [], bool(self._suspects or self._excluded)
         for host in reversed(self._session.cluster.metadata.get_replicas(self._keyspace, partition_key)):
             pool = self._pools.get(host)
             is_live = pool is not None and not pool.is_shutdown and host.is_up and host.datacenter == self._here
-            if is_live and host not in self._suspects and host not in self._excluded:
+            if is_live and not (has_avoided and (host in self._suspects or host in self._excluded)):
                 pools.append(pool)
         return pools[0] if len(pools) == 1 else min(pools, key=count_unanswered, default=None)
 
