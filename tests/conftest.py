@@ -29,7 +29,6 @@ from cqs.store.cassandra import Options, schema
 from cqs.store.sqlite import disk_reserve
 from tests import parts, tiers
 from tests.support import cassandra_server, needs
-from tests.support.pipeline_failures import forbid_pipeline_failures, pipeline_failures  # noqa: F401
 
 # Helpers and the suites that each backend inherits are no test modules, so their failures would not show the values.
 pytest.register_assert_rewrite(

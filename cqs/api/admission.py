@@ -1,5 +1,5 @@
 """Limits the memory of calls in progress. A call begins at once, waits, or is shed: refused before it has had any
-effect. Each call holds a permit for some bytes of one of two budgets, `calls` or `answers`:
+effect. Each call, or group of calls, holds a permit for some bytes of one of two budgets, `calls` or `answers`:
 
 | `admission` in `cqs.model.action_table` | holds | of | until |
 |---|---|---|---|
@@ -14,11 +14,11 @@ Both budgets are shared fairly (`cqs.util.fair_semaphore`) by account, action, a
 leaves memory for other queues, and for the receives or the purge that would relieve its own. Deletes and changes of
 visibility are urgent, since refusing them would only have the message delivered again.
 
-The budgets bound only memory: the calls that they admit still compete for the store. In Cassandra, it is the scheduler
-that keeps a flood of sends from delaying receives (`cqs.store.cassandra.driver.scheduler`).
+The budgets bound only memory: the calls that they admit still compete for the CPU and the store. There the executor
+(`cqs.api.executor`) and Cassandra's scheduler (`cqs.store.cassandra.driver.scheduler`) let consumers go first.
 """
 
-from collections.abc import Hashable
+from collections.abc import Hashable, Sequence
 
 from cqs.errors import Overloaded
 from cqs.model import limits
@@ -89,16 +89,11 @@ class Admission:
             self._waiting_bytes -= request_bytes
 
 
-def weigh(action: Action, given: Shape, request_bytes: int) -> int:
-    """Returns the size that a call's permit must have before the call begins."""
-    if action.admission == "poll":
-        return 0
+def weigh(action: Action, inputs: Sequence[Shape], request_bytes: int) -> int:
+    """Returns the size that the permit of these calls must have before they begin."""
     if action.admission == "page":
         return PEEK_BYTES
-    entries = getattr(given, "publish_batch_request_entries" if action.name == "PublishBatch" else "entries", None)
-    return weigh_entries(request_bytes, min(len(entries), limits.BATCH_ENTRIES_MAX) if entries else 1)
-
-
-def weigh_entries(request_bytes: int, count: int) -> int:
-    """Returns the size of the permit for requests with this many bytes and messages."""
+    member, count = "publish_batch_request_entries" if action.name == "PublishBatch" else "entries", len(inputs)
+    if hasattr(inputs[0], member):
+        count = sum([min(len(getattr(one, member) or ()), limits.BATCH_ENTRIES_MAX) or 1 for one in inputs])
     return request_bytes + count * ENTRY_BYTES

@@ -2,7 +2,7 @@
 facts about the request."""
 
 import re
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable
 from contextlib import suppress
 
 import msgspec
@@ -10,14 +10,12 @@ import msgspec
 from cqs.api import urls
 from cqs.api.auth.access import Access
 from cqs.api.auth.authenticator import Proxies
-from cqs.api.invocations import read_invocation
 from cqs.api.producers import name_producer
 from cqs.api.queue_hints import explain_name, explain_url
 from cqs.api.request import Client, Head, Request, is_from_command
 from cqs.api.urls import BaseUrls
 from cqs.errors import (
     AccessDenied,
-    CqsError,
     InvalidParameterValue,
     QueueDeletedRecently,
     QueueDoesNotExist,
@@ -25,12 +23,10 @@ from cqs.errors import (
 )
 from cqs.model.action_table import ACTIONS
 from cqs.model.identity import Caller, Mode
-from cqs.model.invocation import Invocation
 from cqs.model.queue import Queue, QueueName, name_of_arn
 from cqs.service import queues
 from cqs.service.engine import Engine
 from cqs.service.queue_rules import FIFO_SUFFIX
-from cqs.service.receive import Delivery
 from cqs.telemetry.changes.log import Actor, Via
 from cqs.util.fair_semaphore import Permit
 
@@ -39,16 +35,8 @@ _ACCOUNT = re.compile(r"[0-9]{12}")
 _SCOPE = re.compile(rb"Credential=[^/,\s]*/[0-9]{8}/([a-z0-9-]{1,32})/")
 
 
-def get_queue(engine: Engine, url: str) -> Queue | None:
-    """Returns the queue of a QueueUrl, if the URL names its account and this node knows the queue; otherwise None, and
-    `Context.queue` looks further. It authorizes nothing."""
-    name = urls.parse_queue_url(url)
-    return None if name is None else engine.registry.get(name)
-
-
 class Context(msgspec.Struct, gc=False):
-    """Gives an action the engine and the caller of one request, and finds and authorizes its queues. An action sets
-    `undelivered` when it must know that its answer did not reach the client."""
+    """Gives an action the engine and the caller of one request, and finds and authorizes its queues."""
 
     engine: Engine
     access: Access
@@ -59,21 +47,11 @@ class Context(msgspec.Struct, gc=False):
     client: Client
     request: Request
     proxies: Proxies
-    permit: Permit | None = None
-    undelivered: Callable[[], Awaitable[None]] | None = None
-    """Awaited if the answer does not reach the client. A receive gives its messages back with it."""
-    deliveries: list[Delivery] | None = None
-    """The received messages, which `undelivered` keeps in memory."""
-    held_up_by: CqsError | None = None
-    """Why a receive is answered empty although its queue may have messages (`cqs.api.patience`)."""
+    permit: Permit | None
 
     async def queue(self, url: str) -> Queue:
         """Returns the queue of a QueueUrl, after checking the caller's access to it. Raises QueueDoesNotExist, what
         access control raises, and StoreUnavailable when the queue is unknown here and the store does not answer."""
-        queue = get_queue(self.engine, url)
-        if queue is not None and queue.account == self.caller.account and not queue.settings.policy:
-            self.access.authorize(self.caller, self.action, queue)
-            return queue
         try:
             return await self.queue_named(self.resolve_name(url))
         except QueueDoesNotExist as error:
@@ -91,17 +69,8 @@ class Context(msgspec.Struct, gc=False):
         self.caller = self.access.add_circumstances(self.caller, self.request, self.head)
 
     def resolve_name(self, url: str) -> QueueName:
-        """Returns the account and name in a QueueUrl, whatever its host. The account is the caller's if the URL has
-        none, and in open mode also if it is not twelve digits. Raises QueueDoesNotExist."""
-        name = urls.parse_queue_url(url)
-        if name is not None:
-            return name
-        own = urls.parse_own_name(url)
-        if own is None and self.access.mode is Mode.OPEN:
-            own = urls.parse_peer_name(url)
-        if own is None:
-            raise QueueDoesNotExist
-        return QueueName(self.caller.account, own)
+        """Returns the account and name in a QueueUrl. Raises QueueDoesNotExist."""
+        return urls.resolve_name(url, self.caller.account, self.access.mode is Mode.OPEN)
 
     async def queue_named(self, name: QueueName) -> Queue:
         """Returns the queue of this name, with the checks and errors of `queue`. With `auto_create`, an action that
@@ -169,14 +138,6 @@ class Context(msgspec.Struct, gc=False):
         )
         return await self.engine.change_log.record(actor, action, work)
 
-    def confirm(self, queue: Queue) -> None:
-        """Authorizes a call again after it has waited. Raises what a new call by the same caller would raise now."""
-        caller, queue = self.access.renewed(self.caller), self.engine.registry.get(queue.key) or queue
-        if caller.policy or queue.settings.policy:
-            caller = self.access.add_circumstances(caller, self.request, self.head)
-        self.access.authorize_call(caller, self.action)
-        self.access.authorize(caller, self.action, queue)
-
     def may_see_server(self) -> bool:
         """Returns whether the answer may describe the server as a whole."""
         try:
@@ -184,10 +145,6 @@ class Context(msgspec.Struct, gc=False):
         except AccessDenied:
             return False
         return True
-
-    def read_invocation(self) -> Invocation | None:
-        """Returns the identity of this call, or None if it has none or retries are not recognized."""
-        return read_invocation(self.request, self.head, self.caller) if self.engine.tuning.is_retry_dedup_on else None
 
     def read_region(self) -> str:
         """Returns the region that the Authorization header is signed for, unverified; "" if it names none."""

@@ -61,7 +61,7 @@ def _find_sqs_codec(request: Request, head: Head, is_strict: bool) -> Codec | No
         return _JSON[is_strict, is_query_mode]
     if is_peek:
         return QueryPeekCodec(is_json=_accepts_json(head), is_strict=is_strict)
-    return _STATISTICS if is_for_statistics(request) else None
+    return _STATISTICS if request.method == b"GET" and is_for_statistics(request) else None
 
 
 def _has_json_target(head: Head, content_type: bytes) -> bool:

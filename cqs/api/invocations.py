@@ -62,17 +62,17 @@ def read_invocation(request: Request, head: Head, caller: Caller) -> Invocation 
 
 def identify_receives(
     request: Request, call_ids: Sequence[bytes], caller: Caller, attempt: int = 1
-) -> tuple[Invocation | None, ...]:
-    """Returns the identity of each of a caller's equal receives, or () if none has an id. Their keys are only cached,
-    so they may be longer than others: one digest of what the calls share is followed by each call's id."""
+) -> Sequence[Invocation | None]:
+    """Returns the identity of each of a caller's equal receives that has an id. Their keys are only cached, so they may
+    be longer than others: one digest of what the calls share is followed by each call's id."""
     if not any(call_ids):
-        return ()
+        return [None] * len(call_ids)
     digest = _digest_cached if len(request.body) + len(request.target) <= _CACHED_BYTES_MAX else _digest
     shared = digest((caller.account, caller.user_id, request.target, request.body))
-    found: list[Invocation | None] = []
-    for one in call_ids:
-        found.append(Invocation(shared + (one if len(one) <= _UUID_LENGTH else _digest(one)), attempt) if one else None)
-    return tuple(found)
+    return [
+        Invocation(shared + (one if len(one) <= _UUID_LENGTH else _digest(one)), attempt) if one else None
+        for one in call_ids
+    ]
 
 
 def _digest(value: object) -> bytes:
@@ -91,11 +91,11 @@ def identify_messages(
     queue_uid: int,
     entries: Sequence[SendMessageRequest | SendMessageBatchRequestEntry],
     attempt: int,
-) -> list[tuple[Invocation, bytes]] | None:
-    """Returns the identity of each message of a send with the MD5 of its body, or None if the call has no id or is not
+) -> Sequence[tuple[Invocation | None, bytes]]:
+    """Returns the identity of each message of a send with the MD5 of its body; neither if the call has no id or is not
     valid Unicode. The answer needs that MD5 anyway, so the key covers it in place of the body."""
     if not call_id:
-        return None
+        return [(None, b"")] * len(entries)
     digest, contents = new_md5(), []
     try:
         for entry in entries:
@@ -111,7 +111,7 @@ def identify_messages(
             contents.append((of_body.digest(), options))
         digest.update(_encode((call_id, caller.account, caller.user_id, queue_uid, contents)))
     except UnicodeEncodeError:
-        return None
+        return [(None, b"")] * len(entries)
     key = digest.digest()
     if len(contents) == 1:
         return [(Invocation(key, attempt), contents[0][0])]

@@ -1,5 +1,6 @@
 """Joins each API action's row in `cqs.model.action_table` with the function that performs it. The function's
-annotations give the types of the request and result (its shapes), from which the wire formats derive.
+annotations give the types of the request and result (its shapes), from which the wire formats derive. The actions that
+carry messages have a verb instead of a function (`cqs.api.verbs`).
 
 ALL has SQS's actions, SNS those of topics. EXTENSIONS has CQS's own, which a non-strict server answers over the JSON
 protocol and no SDK can call by accident. ListQueues is among them because it has one additional member; without it, it
@@ -13,7 +14,6 @@ from typing import Any, get_type_hints
 import msgspec
 
 from cqs.api.actions import (
-    batches,
     cluster,
     elasticmq,
     exports,
@@ -21,7 +21,6 @@ from cqs.api.actions import (
     identities,
     imports,
     localstack,
-    messages,
     move_tasks,
     pause,
     permissions,
@@ -32,24 +31,30 @@ from cqs.api.actions import (
     sts,
     tags,
 )
-from cqs.api.actions.sns import kept, publishing, subscriptions, topics
+from cqs.api.actions.sns import kept, subscriptions, topics
+from cqs.api.call import Verb
 from cqs.api.context import Context
+from cqs.api.verbs import delete, publish, receive, send, visibility
 from cqs.model import action_table
 from cqs.model.action_table import Action
+from cqs.shapes import batches, messages
+from cqs.shapes.extensions import PopMessagesRequest
 from cqs.shapes.shape import Shape
+from cqs.shapes.topics import PublishBatchInput, PublishBatchResponse, PublishInput, PublishResponse
+from cqs.shapes.visibility import ChangeMessageVisibilityRequest
 
 TARGET_PREFIX = "AmazonSQS."
 Act = Callable[[Any, Any], Awaitable[Shape | None]]
 
 
 class Operation(msgspec.Struct, frozen=True, dict=True):
-    """Describes one action: how its input is decoded, and the function that performs it."""
+    """Describes one action: how its input is decoded, and the function or the verb that performs it."""
 
     name: str
     action: Action
     input: type[Shape]
     output: type[Shape] | None
-    act: Act
+    act: Act | Verb
 
     @cached_property
     def decoder(self) -> msgspec.json.Decoder[Shape]:
@@ -91,14 +96,25 @@ def define(act: Act, table: Mapping[str, Action] = action_table.SQS, name: str =
     )
 
 
+def _define_verb(name: str, verb: Verb, given: type[Shape], output: type[Shape] | None = None) -> Operation:
+    return Operation(name, action_table.ACTIONS[name], given, output, verb)
+
+
 ALL: tuple[Operation, ...] = (
-    define(messages.send_message),
-    define(messages.receive_message),
-    define(messages.delete_message),
-    define(batches.send_message_batch),
-    define(batches.delete_message_batch),
-    define(batches.change_message_visibility_batch),
-    define(messages.change_message_visibility),
+    _define_verb("SendMessage", send.SEND, messages.SendMessageRequest, messages.SendMessageResult),
+    _define_verb("ReceiveMessage", receive.RECEIVE, messages.ReceiveMessageRequest, messages.ReceiveMessageResult),
+    _define_verb("DeleteMessage", delete.DELETE, messages.DeleteMessageRequest),
+    _define_verb("SendMessageBatch", send.SEND_BATCH, batches.SendMessageBatchRequest, batches.SendMessageBatchResult),
+    _define_verb(
+        "DeleteMessageBatch", delete.DELETE_BATCH, batches.DeleteMessageBatchRequest, batches.DeleteMessageBatchResult
+    ),
+    _define_verb(
+        "ChangeMessageVisibilityBatch",
+        visibility.CHANGE_BATCH,
+        batches.ChangeMessageVisibilityBatchRequest,
+        batches.ChangeMessageVisibilityBatchResult,
+    ),
+    _define_verb("ChangeMessageVisibility", visibility.CHANGE, ChangeMessageVisibilityRequest),
     define(queues.create_queue),
     define(queues.list_queues),
     define(queues.get_queue_url),
@@ -119,29 +135,29 @@ ALL: tuple[Operation, ...] = (
 BY_NAME = {operation.name: operation for operation in ALL}
 BY_TARGET = {(TARGET_PREFIX + operation.name).encode(): operation for operation in ALL}
 
-SNS: tuple[Operation, ...] = tuple(
-    define(act, action_table.SNS)
-    for act in (
-        publishing.publish,
-        publishing.publish_batch,
-        topics.create_topic,
-        topics.delete_topic,
-        topics.list_topics,
-        topics.get_topic_attributes,
-        topics.set_topic_attributes,
-        topics.tag_resource,
-        topics.untag_resource,
-        topics.list_tags_for_resource,
-        topics.add_permission,
-        topics.remove_permission,
-        subscriptions.subscribe,
-        subscriptions.confirm_subscription,
-        subscriptions.unsubscribe,
-        subscriptions.list_subscriptions,
-        subscriptions.list_subscriptions_by_topic,
-        subscriptions.get_subscription_attributes,
-        subscriptions.set_subscription_attributes,
-    )
+_SNS_ACTS = (
+    topics.create_topic,
+    topics.delete_topic,
+    topics.list_topics,
+    topics.get_topic_attributes,
+    topics.set_topic_attributes,
+    topics.tag_resource,
+    topics.untag_resource,
+    topics.list_tags_for_resource,
+    topics.add_permission,
+    topics.remove_permission,
+    subscriptions.subscribe,
+    subscriptions.confirm_subscription,
+    subscriptions.unsubscribe,
+    subscriptions.list_subscriptions,
+    subscriptions.list_subscriptions_by_topic,
+    subscriptions.get_subscription_attributes,
+    subscriptions.set_subscription_attributes,
+)
+SNS: tuple[Operation, ...] = (
+    _define_verb("Publish", publish.PUBLISH, PublishInput, PublishResponse),
+    _define_verb("PublishBatch", publish.PUBLISH_BATCH, PublishBatchInput, PublishBatchResponse),
+    *(define(act, action_table.SNS) for act in _SNS_ACTS),
 )
 SNS_BY_NAME = {operation.name: operation for operation in SNS}
 
@@ -153,7 +169,7 @@ COUNT_QUEUES = define(elasticmq.count_queues, name="ListQueues")
 DESCRIBE_QUEUE = define(elasticmq.describe_queue, name="GetQueueAttributes")
 
 EXTENSIONS: tuple[Operation, ...] = (
-    define(messages.pop_messages),
+    _define_verb("PopMessages", receive.RECEIVE, PopMessagesRequest, messages.ReceiveMessageResult),
     define(extensions.peek_messages),
     define(extensions.get_message),
     define(extensions.resend_message),

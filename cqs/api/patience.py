@@ -6,7 +6,7 @@ Celery's, exit at the first such error, and SQS may answer empty although it has
        ▼  │ time is left                                                      │ empty
     behind ──► pause ── the wait is over ─────────────────────────────────────┘
 
-A short poll pauses too, or its client would call in a busy loop. The dispatcher counts the empty answer as a shed call.
+A short poll pauses too, or its client would call in a busy loop. The empty answer counts as a shed call.
 
 The error stays an error where an empty answer would do harm:
 
@@ -16,24 +16,20 @@ The error stays an error where an empty answer would do harm:
 - A node that has lost its store is not behind: another may be able to serve the call.
 """
 
-from collections.abc import Callable
-
-import msgspec
-
-from cqs.api.context import Context
+from cqs.api.call import Call
 from cqs.api.request import is_from_command
 from cqs.auth.key_ring import UnknownDataKey
 from cqs.errors import CacheUnavailable, CqsError, OutcomeUnknown, Overloaded, StoreBehind, StoreUnavailable
 from cqs.model.queue import Queue
 from cqs.service import receive
 from cqs.service.engine import Engine
-from cqs.service.receive import Delivery, ReceiveRequest
+from cqs.service.receive import ReceiveRequest
 from cqs.store.interface import Unreadable
 
 PAUSE_S_MIN, PAUSE_S_MAX = 0.5, 1.0
 
 
-def is_behind(engine: Engine, error: Exception) -> bool:
+def _is_behind(engine: Engine, error: Exception) -> bool:
     """Returns whether a receive has failed for a cause that waiting may end. In a cluster, that includes a request that
     Cassandra has not answered, as long as the node's heartbeats get through."""
     if isinstance(error, Overloaded | StoreBehind | CacheUnavailable):
@@ -45,31 +41,23 @@ def is_behind(engine: Engine, error: Exception) -> bool:
     return is_in_touch and isinstance(error, StoreUnavailable | OutcomeUnknown)
 
 
-async def receive_patiently(
-    context: Context, queue: Queue, request: ReceiveRequest, is_still_wanted: Callable[[], bool]
-) -> list[Delivery]:
-    """Receives as `cqs.service.receive.receive` does, but tries again while the server is behind and the receive has
-    time left. If it then returns nothing, `context.held_up_by` is the last cause."""
-    engine, clock = context.engine, context.engine.clock
-    began_s, wait_ms, cause = clock.monotonic_s(), receive.get_wait_ms(queue, request), None
-    while True:
-        try:
-            deliveries = await receive.receive(engine, queue, request, is_still_wanted, context.client.when_gone)
-        except CqsError as error:
-            may_have_lost = isinstance(error, OutcomeUnknown) and (request.is_pop or queue.is_single_delivery)
-            if request.attempt_id and isinstance(error, StoreBehind):  # That would promise that it had no effect.
-                raise StoreUnavailable(str(error)) from error
-            if request.attempt_id or may_have_lost or is_from_command(context.head) or not is_behind(engine, error):
-                raise
-            cause = error.with_traceback(None)  # Its frames may hold messages.
-        else:
-            context.held_up_by = None if deliveries else cause
-            return deliveries
-        if request.permit is not None:
-            request.permit.resize(0)
-        await clock.sleep(engine.rng.uniform(PAUSE_S_MIN, PAUSE_S_MAX))
-        left_ms = engine.waiters.limit_wait_ms(wait_ms) - round(1_000 * (clock.monotonic_s() - began_s))
-        if left_ms <= 0 or not is_still_wanted():
-            context.held_up_by = cause
-            return []
-        queue, request = receive.get_current(engine, queue), msgspec.structs.replace(request, wait_ms=left_ms)
+def find_failure(call: Call, queue: Queue, request: ReceiveRequest, error: CqsError) -> CqsError | None:
+    """Returns the error that the call's client gets after its poll has failed, or None if the call is to pause."""
+    if request.attempt_id and isinstance(error, StoreBehind):  # That would promise that it had no effect.
+        return StoreUnavailable(str(error))
+    may_have_lost = isinstance(error, OutcomeUnknown) and (request.is_pop or queue.is_single_delivery)
+    is_harmful = request.attempt_id or may_have_lost or is_from_command(call.head)
+    return error if is_harmful or not _is_behind(call.engine, error) else None
+
+
+async def pause(call: Call, queue: Queue, wait_ms: int) -> bool:
+    """Pauses a receive that may wait this long in all, and returns whether it is to poll again. Raises
+    QueueDoesNotExist, and what `Call.is_still_wanted` raises."""
+    engine = call.engine
+    assert call.polled_s is not None
+    await engine.clock.sleep(engine.rng.uniform(PAUSE_S_MIN, PAUSE_S_MAX))
+    call.waited_ms = round(1_000 * (engine.clock.monotonic_s() - call.polled_s))
+    if call.waited_ms >= engine.waiters.limit_wait_ms(wait_ms) or not call.is_still_wanted(queue):
+        return False
+    call.target = receive.get_current(engine, queue)
+    return True

@@ -1,14 +1,14 @@
 """The request and reply that pass between the HTTP server and `dispatch`. Both are raw bytes, so that signatures are
 verified over what was received, and so that the fast path and aiohttp can be compared byte for byte."""
 
+import asyncio
 import random
-from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Mapping
+from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from itertools import count
 from typing import Protocol
 
 import msgspec
 
-from cqs.shapes.shape import Shape
 from cqs.util.fair_semaphore import Permit
 
 SLICE_BYTES = 131_072
@@ -30,10 +30,16 @@ Head = Mapping[bytes, bytes]
 
 
 class Client(Protocol):
-    """Tells an action whether the other end of its connection is still there. Belongs to the event loop."""
+    """Stands for the connection of a request, and tells whether its other end is still there. Belongs to the event
+    loop."""
 
     is_forwarded: bool
     """Whether the other server of the pair forwards this client's requests."""
+    run: asyncio.Task[None] | None
+    """The task that has last worked on its request. A stopping server cancels it, and so all calls of its group."""
+
+    def answer(self, reply: Reply) -> None:
+        """Writes the reply to the current request."""
 
     def is_client_there(self) -> bool:
         """Returns whether the client is still connected. It is False also if it has closed only its half, and may still
@@ -49,6 +55,10 @@ class Client(Protocol):
 
 class _AlwaysConnected:
     is_forwarded = False
+    run: asyncio.Task[None] | None = None
+
+    def answer(self, reply: Reply) -> None:
+        pass
 
     def is_client_there(self) -> bool:
         return True
@@ -79,10 +89,6 @@ class Request(msgspec.Struct, frozen=True, gc=False):
     empty then."""
     is_secure: bool = False
     """Whether this connection uses TLS."""
-    given: Shape | None = None
-    """The body as the input of its JSON action, if the pipeline has decoded it."""
-    waited_ms: int = 0
-    """For how long the pipeline has let this receive wait."""
 
 
 class Rest(Protocol):
@@ -122,6 +128,49 @@ class Reply(msgspec.Struct, frozen=True, gc=False):
             yield part
 
 
+async def await_reply(submit: Callable[[Request], None], request: Request) -> Reply:
+    """Submits the request, and returns its reply instead of giving it to the client. If this is cancelled, so is the
+    call."""
+    client = _Awaited(request.client)
+    submit(msgspec.structs.replace(request, client=client))
+    try:
+        return await client.reply
+    except asyncio.CancelledError:
+        client.leave()
+        raise
+
+
+class _Awaited:
+    """Stands in for a client while a coroutine awaits its reply."""
+
+    def __init__(self, client: Client) -> None:
+        self._client, self.is_forwarded = client, client.is_forwarded
+        self._gone: Callable[[], None] | None = None
+        self.run: asyncio.Task[None] | None = None
+        self.reply: asyncio.Future[Reply] = asyncio.get_running_loop().create_future()
+
+    def answer(self, reply: Reply) -> None:
+        self.run = None
+        if not self.reply.cancelled():
+            self.reply.set_result(reply)
+
+    def leave(self) -> None:
+        if self.run is not None:
+            self.run.cancel()
+        if self._gone is not None:
+            self._gone()
+
+    def is_client_there(self) -> bool:
+        return not self.reply.cancelled() and self._client.is_client_there()
+
+    def when_gone(self, call: Callable[[], None] | None) -> None:
+        self._gone = call
+        self._client.when_gone(call)
+
+    def hold(self, permit: Permit) -> None:
+        self._client.hold(permit)
+
+
 def index_headers(headers: Headers) -> Head:
     return {name.lower(): value for name, value in headers}
 
@@ -143,15 +192,12 @@ _COUNTER_MIN = 10**11
 
 class RequestIds:
     """Generates one ID for every reply, to find its request in the log. In the form of a UUID: the first part is random
-    per process, the last part is a decimal counter. `encoded` yields the same IDs as bytes."""
+    per process, the last part is a decimal counter."""
 
-    __slots__ = ("encoded",)
+    __slots__ = ("next",)
 
     def __init__(self, rng: random.Random) -> None:
         number = rng.getrandbits(80)
         start = f"{number >> 48:08x}-{number >> 32 & 0xFFFF:04x}-{number >> 16 & 0xFFFF:04x}-{number & 0xFFFF:04x}"
-        form = f"{start}-%d".encode()
-        self.encoded: Iterator[bytes] = map(form.__mod__, count(_COUNTER_MIN + rng.getrandbits(36)))
-
-    def next(self) -> str:
-        return next(self.encoded).decode()
+        numbers = count(_COUNTER_MIN + rng.getrandbits(36))
+        self.next: Callable[[], str] = map(f"{start}-%d".__mod__, numbers).__next__

@@ -15,6 +15,7 @@ import structlog
 
 from cqs.api.proxy_hints import explain_base_url
 from cqs.api.request import Head
+from cqs.errors import QueueDoesNotExist
 from cqs.model import limits
 from cqs.model.queue import Queue, QueueName
 
@@ -34,14 +35,21 @@ _FALLBACK_HOST = "localhost"
 _log = structlog.get_logger("cqs.api")
 
 
+@lru_cache(NAMES_CACHED_MAX)
+def resolve_name(url: str, account: str, is_open: bool) -> QueueName:
+    """Returns the account and name in a QueueUrl, whatever its host. The account is the caller's, `account`, if the URL
+    has none, and in open mode also if it is not twelve digits. Raises QueueDoesNotExist."""
+    if name := parse_queue_url(url):
+        return name
+    own = parse_own_name(url) or (parse_peer_name(url) if is_open else None)
+    if own is None:
+        raise QueueDoesNotExist
+    return QueueName(account, own)
+
+
 def parse_queue_url(url: str) -> QueueName | None:
     """Returns which queue a queue URL, or just its path, names; None when it names none."""
-    return _parse_queue_url(url) if len(url) <= URL_LENGTH_MAX else None
-
-
-@lru_cache(maxsize=NAMES_CACHED_MAX)
-def _parse_queue_url(url: str) -> QueueName | None:
-    match = _QUEUE_PATH.fullmatch(url[_url_end(url) :])
+    match = _QUEUE_PATH.fullmatch(url[_url_end(url) :]) if len(url) <= URL_LENGTH_MAX else None
     if match is None:
         return None
     return QueueName(match[1], unquote(match[2]) if "%" in match[2] else match[2])

@@ -45,6 +45,8 @@ import math
 from collections import Counter, OrderedDict, defaultdict
 from collections.abc import Callable
 
+import msgspec
+
 from cqs.cache.ready_shards import ReadyShards
 from cqs.errors import RequestThrottled
 from cqs.util.plural import counted, plural
@@ -57,11 +59,10 @@ EMPTY_S = 0.25
 class Waiter:
     """Represents one waiting receive, as an event that can be set repeatedly. It has no task of its own."""
 
-    __slots__ = ("_asleep", "_future", "account", "is_over", "is_woken", "on_interrupt", "shard")
+    __slots__ = ("_asleep", "account", "is_over", "is_woken", "on_interrupt", "shard")
 
     def __init__(self, asleep: OrderedDict[Waiter, None], account: str) -> None:
         self._asleep = asleep
-        self._future: asyncio.Future[None] | None = None
         self.account = account
         self.is_over = False
         self.is_woken = False
@@ -69,27 +70,12 @@ class Waiter:
         self.shard: int | None = None
         """The number of the shard that its last wake-up was for; None = any."""
         self.on_interrupt: Callable[[Waiter], None] | None = None
-        """A callback that a receive can set instead of awaiting `wait`. It is called once, in the middle of whatever
-        ends the wait."""
+        """Set while the receive sleeps. It is called once, in the middle of whatever ends the sleep."""
 
-    @property
-    def is_idle(self) -> bool:
-        """Whether the receive waits, and nothing has interrupted it."""
-        return self.on_interrupt is not None or (self._future is not None and not self._future.done())
-
-    async def wait(self, timeout_s: float) -> bool:
-        """Waits until woken or ended; False if it timed out instead. Safe to cancel."""
-        if not self.is_woken and not self.is_over:
-            loop = asyncio.get_running_loop()
-            future = self._future = loop.create_future()
-            timer = loop.call_later(timeout_s, self.interrupt)
-            try:
-                await future
-            finally:
-                timer.cancel()
-                self._future = None
+    def take_wakeup(self) -> bool:
+        """Returns whether it has a wake-up for the look that begins now. If so, it can be woken again."""
         if not self.is_woken:
-            return self.is_over
+            return False
         self.is_woken = False
         self._asleep[self] = None
         return True
@@ -105,12 +91,10 @@ class Waiter:
         self.interrupt()
 
     def interrupt(self) -> None:
-        """Ends its current wait, if it is waiting."""
+        """Ends its sleep, if it sleeps."""
         if (call := self.on_interrupt) is not None:
             self.on_interrupt = None
             call(self)
-        elif self._future is not None and not self._future.done():
-            self._future.set_result(None)
 
 
 class _QueueWaiters:
@@ -153,13 +137,11 @@ class _QueueWaiters:
         self.wake(1, None)
 
 
-class _Watch:
+class _Watch(msgspec.Struct, gc=False):
     """How many first looks at a queue are in progress, and how many wake-ups have found no waiter meanwhile."""
 
-    __slots__ = ("looks", "missed")
-
-    def __init__(self) -> None:
-        self.looks = self.missed = 0
+    looks: int = 0
+    missed: int = 0
 
 
 class Reservation:
@@ -215,9 +197,9 @@ class Waiters:
         return {*self._queues, *self._watches}
 
     def is_idle(self) -> bool:
-        """Returns whether no long poll looks for messages or is about to. One that was parked looks without a
-        waiter."""
-        return not self._watches and all(waiter.is_idle for queue in self._queues.values() for waiter in queue.waiters)
+        """Returns whether no long poll looks for messages or is about to."""
+        waiters = (waiter for queue in self._queues.values() for waiter in queue.waiters)
+        return not self._watches and all(waiter.on_interrupt for waiter in waiters)
 
     def count(self, queue_uid: int) -> int:
         queue = self._queues.get(queue_uid)

@@ -13,7 +13,7 @@ go to another consumer while the delete is on its way to the store:
     store.delete … acknowledged                              … still works on it
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Mapping, Sequence
 from functools import partial
 from time import perf_counter_ns
 
@@ -33,7 +33,7 @@ from cqs.service.engine import Engine
 
 FENCE_MS = 10_000
 """The least time that a FIFO lease still lasts once its delete has begun."""
-Part = tuple[Queue, Sequence[str], Sequence[Receipt | None]]
+_Part = tuple[Queue, Sequence[str], Sequence[Receipt | None]]
 """A queue or one of its shards, handles, and their receipts. An invalid handle has None for a receipt."""
 Errors = list[SqsError | None]
 """The error for each handle, or None if its message was deleted."""
@@ -50,23 +50,23 @@ async def delete(engine: Engine, queue: Queue, handle: str) -> None:
 
 async def delete_batch(engine: Engine, queue: Queue, handles: Sequence[str]) -> Errors:
     """Deletes several messages as `delete` does, in one commit for each shard. Returns the error for each handle, or
-    None if it was deleted. Concurrent deletes of a queue are done as one batch."""
-    key = ("delete", queue.uid, queue.version)
-    errors, start = await engine.coalescer.call(key, handles, partial(_route, engine, queue))
-    return errors[start : start + len(handles)]
+    None if it was deleted."""
+    return _unwrap(await delete_all(engine, [(queue, handles)]))
 
 
-def find_part(engine: Engine, queue: Queue, handles: Sequence[str]) -> Part | None:
-    """Decodes the handles into a part for `delete_all`. Returns None if any of them belongs to another shard than the
-    queue's first, so that the call needs routing."""
-    receipts, is_own = _read_receipts(engine, queue, handles)
-    return (queue, handles, receipts) if is_own else None
+def delete_all(engine: Engine, parts: Sequence[tuple[Queue, Sequence[str]]]) -> Awaitable[list[Errors | CqsError]]:
+    """Deletes the messages of each queue's handles. Several queues need a store and a cache of one node, and may have
+    no shards; they share one commit, unless one has an archive. Returns for each queue the errors of its handles, or
+    the one that fails them all. Raises StoreUnavailable, OutcomeUnknown."""
+    read = engine.receipts.read
+    decoded = [(queue, handles, [read(handle, queue.uid) for handle in handles]) for queue, handles in parts]
+    queue, handles, receipts = decoded[0]
+    if len(decoded) == 1 and any([one is not None and one.queue_uid != queue.uid for one in receipts]):
+        return _route(engine, queue, handles, receipts)
+    return _delete_parts(engine, decoded)
 
 
-async def delete_all(engine: Engine, parts: Sequence[Part]) -> list[Errors | CqsError]:
-    """Deletes in one commit, unless a queue has an archive; several parts need a store and a cache of one node. Returns
-    for each part the errors of its handles, or the one that fails it as a whole. Raises StoreUnavailable,
-    OutcomeUnknown."""
+async def _delete_parts(engine: Engine, parts: Sequence[_Part]) -> list[Errors | CqsError]:
     started_ns = perf_counter_ns()
     results: list[Errors | CqsError] = []
     writes: dict[int, tuple[Queue, list[int]]] = {}
@@ -104,12 +104,11 @@ async def delete_all(engine: Engine, parts: Sequence[Part]) -> list[Errors | Cqs
         if not isinstance(current, Queue):
             results[number] = current
         elif current is not queue and current.storage_id != queue.storage_id:  # purged meanwhile
-            (results[number],) = await delete_all(engine, [(current, handles, receipts)])
+            (results[number],) = await _delete_parts(engine, [(current, handles, receipts)])
         else:
-            stats = engine.metrics.queues.meet(queue)
+            stats = engine.metrics.queues.in_use[queue.key]
             stats.delete_times.observe(took_ns)
-            for receipt in accepted[number].values():
-                stats.processing.record(now_ms - receipt.received_ms)
+            stats.processing.observe_all([now_ms - one.received_ms for one in accepted[number].values()])
     return results
 
 
@@ -121,31 +120,18 @@ async def _fence(engine: Engine, queue: Queue, leased: Mapping[int, Receipt]) ->
     return [index for index, outcome in zip(leased, outcomes, strict=True) if outcome is Outcome.STALE]
 
 
-def _read_receipts(engine: Engine, queue: Queue, handles: Sequence[str]) -> tuple[list[Receipt | None], bool]:
-    """Decodes each handle into its receipt, or None if it is invalid. Also returns whether all valid ones belong to the
-    queue's first shard."""
-    read, uid = engine.receipts.read, queue.uid
-    receipts, is_own = [], True
-    for handle in handles:
-        receipts.append(receipt := read(handle, uid))
-        if receipt is not None and receipt.queue_uid != uid:
-            is_own = False
-    return receipts, is_own
-
-
-async def _route(engine: Engine, queue: Queue, handles: Sequence[str]) -> Errors:
+async def _route(
+    engine: Engine, queue: Queue, handles: Sequence[str], receipts: Sequence[Receipt | None]
+) -> list[Errors | CqsError]:
     """Deletes each message in the shard that its handle names."""
-    receipts, is_own = _read_receipts(engine, queue, handles)
-    if is_own:
-        return _unwrap(await delete_all(engine, [(queue, handles, receipts)]))
     numbers = await engine.coherence.router.locate(queue, receipts)
     pairs = list(zip(handles, receipts, strict=True))
-    return await call_by_shard(queue, numbers, pairs, partial(_delete_in_shard, engine))
+    return [await call_by_shard(queue, numbers, pairs, partial(_delete_in_shard, engine))]
 
 
 async def _delete_in_shard(engine: Engine, shard: Queue, pairs: Sequence[tuple[str, Receipt | None]]) -> Errors:
     part = shard, [handle for handle, _ in pairs], [receipt for _, receipt in pairs]
-    return _unwrap(await delete_all(engine, [part]))
+    return _unwrap(await _delete_parts(engine, [part]))
 
 
 def _unwrap(results: Sequence[Errors | CqsError]) -> Errors:

@@ -21,7 +21,7 @@ from cqs.model.ids import Addresses
 from cqs.model.receipt import Receipts
 from cqs.model.sharding.meter import LoadMeter
 from cqs.model.sharding.policy import Periods
-from cqs.service.length.tally import Tallies
+from cqs.service.length.tally import Tally, keep_tallies
 from cqs.service.moves.table import MoveTable
 from cqs.service.pools.rules import read_sequence
 from cqs.service.topics.registry import TopicRegistry, VersionCheck
@@ -34,7 +34,6 @@ from cqs.telemetry.event_listener import ConsumerListener, EventListener
 from cqs.telemetry.metrics.node import NodeMetrics
 from cqs.util.allowed_hosts import AllowedHosts
 from cqs.util.clock import Clock
-from cqs.util.coalescer import ITEMS_MAX, Coalescer
 from cqs.util.tasks import Background
 
 
@@ -71,9 +70,6 @@ class Tuning:
     """Whether the store ends with the process."""
     is_retry_dedup_on: bool = True
     """Whether a call that an SDK repeats takes effect once (`cqs.model.invocation`)."""
-    is_coalescing_on: bool = True
-    """Whether concurrent sends, or deletes, of a shard are joined into one batch. It is off with tracing, since a span
-    belongs to one call."""
     is_local: bool = False
     """Whether only this node uses the store, and the cache is in this process."""
     scaling: Periods = field(default_factory=Periods)
@@ -118,9 +114,8 @@ class Engine:
     """Counts the calls of consumers for the journal, if that records them."""
     intent_log: IntentLog | None = None
     """Keeps an intent for each write that adds or ends messages. It is the journal, if there is one."""
-    coalescer: Coalescer = field(init=False)
     meter: LoadMeter = field(init=False)
-    tallies: Tallies = field(init=False)
+    tallies: Callable[[int], Tally] = field(init=False)
     moves: MoveTable = field(init=False, default_factory=MoveTable)
     topics: TopicRegistry = field(init=False)
     signing_keys: SigningKeys = field(init=False)
@@ -158,10 +153,8 @@ class Engine:
             window_size=self.tuning.window_size,
         )
         object.__setattr__(self, "coherence", coherence)
-        coalescer = Coalescer(ITEMS_MAX if self.tuning.is_coalescing_on else 0)
-        object.__setattr__(self, "coalescer", coalescer)
         object.__setattr__(self, "meter", LoadMeter(self.clock))
-        object.__setattr__(self, "tallies", Tallies(self.clock))
+        object.__setattr__(self, "tallies", keep_tallies())
         versions = None if self.cluster.is_standalone else VersionCheck(self.store)
         object.__setattr__(self, "topics", TopicRegistry(self.store, self.rng, versions))
         object.__setattr__(self, "signing_keys", SigningKeys(self.store, self.key_ring))

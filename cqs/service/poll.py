@@ -9,7 +9,7 @@ the take.
 
 import asyncio
 import math
-from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from functools import partial
 from time import perf_counter_ns
 
@@ -94,6 +94,8 @@ class Polled(msgspec.Struct, frozen=True):
     """The numbers of the receives whose retry has come. They have got nothing, and must end."""
     wait_ms: int | None = None
     """When to poll again, if a rate holds messages back."""
+    paused_ms: int = 0
+    """For how long the queue is still paused. Nothing announces the end of a pause."""
 
     @property
     def must_repeat(self) -> bool:
@@ -122,7 +124,7 @@ def poll(
         count_max=request.count_max,
         visibility_ms=visibility_ms,
         retention_ms=settings.retention_ms,
-        receive_count_max=engine.registry.get_receives_max(queue),
+        receive_count_max=0 if settings.redrive is None else engine.registry.get_receives_max(queue),
         in_flight_max=engine.tuning.in_flight_max,
         request_id=request.attempt_id,
         replay_ms=limits.ATTEMPT_WINDOW_MS,
@@ -144,8 +146,8 @@ def poll(
             take, visibility_ms=pop_path.LEASE_MS, receive_count_max=0, request_id="", invocations=()
         )
         poll_shard = partial(_pop_shard, is_wanted)
-    if queue.paused_until_ms and queue.is_paused(engine.clock.now_ms()):
-        return _report_paused()
+    if queue.paused_until_ms and (paused_ms := queue.paused_until_ms - engine.clock.now_ms()) > 0:
+        return _report_paused(paused_ms)
     if is_one_shard:
         return poll_shard(engine, queue, request, take)
     return _poll_any_shard(engine, queue, request, take, poll_shard, will_wait, woken_for)
@@ -161,8 +163,8 @@ def _add_controls(engine: Engine, queue: Queue, flow: Flow, take: TakeRequest) -
     )
 
 
-async def _report_paused() -> Polled:
-    return Polled([])
+async def _report_paused(paused_ms: int) -> Polled:
+    return Polled([], paused_ms=paused_ms)
 
 
 async def _poll_any_shard(
@@ -209,9 +211,13 @@ async def _poll_shard(engine: Engine, queue: Queue, request: ReceiveRequest, tak
     """Takes and leases messages of one shard, and moves the dead letters that it meets. Its duration counts in the
     queue's metrics if it found messages."""
     started_ns, read_path = perf_counter_ns(), engine.coherence.read_path
-    late_permit = request.permit if request.reserves_late else None
-    for _ in _limit_takes(engine):
+    late_permit, until_s = request.permit if request.reserves_late else None, math.inf
+    for number in range(_TAKES_MAX):
         began_s = engine.clock.monotonic_s()
+        if number == 1:
+            until_s = began_s + _TOP_UP_S_MAX
+        elif began_s >= until_s:
+            break
         taken = await read_path.take(queue, take, request.is_cache_only, permit=late_permit)
         if not isinstance(taken, Taken):
             return _deliver(engine, queue, request, taken.received, started_ns, is_from_store=True)
@@ -244,7 +250,7 @@ async def _poll_shard(engine: Engine, queue: Queue, request: ReceiveRequest, tak
             return polled if turns is None else msgspec.structs.replace(polled, turns=turns, superseded=superseded)
         if superseded:
             return Polled([], turns=turns, superseded=superseded)
-        if not (taken.received or may_have_more or await read_path.wait_for_more(queue, taken)):
+        if not (taken.received or may_have_more or (taken.is_low and await read_path.wait_for_more(queue, taken))):
             return _report_nothing(take, taken)
     return Polled([])
 
@@ -295,8 +301,12 @@ async def _pop_shard(
     is_wanted: Callable[[], bool], engine: Engine, queue: Queue, request: ReceiveRequest, take: TakeRequest
 ) -> Polled:
     """Takes messages of one shard, and deletes them before they are delivered. It is timed like `_poll_shard`."""
-    started_ns, coherence = perf_counter_ns(), engine.coherence
-    for _ in _limit_takes(engine):
+    started_ns, coherence, until_s = perf_counter_ns(), engine.coherence, math.inf
+    for number in range(_TAKES_MAX):
+        if number == 1:
+            until_s = engine.clock.monotonic_s() + _TOP_UP_S_MAX
+        elif engine.clock.monotonic_s() >= until_s:
+            break
         async with coherence.pop_path.pin():
             began_s = engine.clock.monotonic_s()
             taken = await coherence.pop_path.take(queue, take)
@@ -315,16 +325,6 @@ async def _pop_shard(
         if popped:
             return _deliver(engine, queue, request, popped, started_ns, is_from_store=False)
     return Polled([])
-
-
-def _limit_takes(engine: Engine) -> Iterator[None]:
-    """Yields once for each take that a poll may make, within _TAKES_MAX and _TOP_UP_S_MAX."""
-    yield
-    until_s = engine.clock.monotonic_s() + _TOP_UP_S_MAX
-    for _ in range(_TAKES_MAX - 1):
-        if engine.clock.monotonic_s() >= until_s:
-            return
-        yield
 
 
 def _report_nothing(take: TakeRequest, taken: Taken) -> Polled:
@@ -394,5 +394,5 @@ def _deliver(
                 engine.listener.receive_replayed(queue, received, request.receiver_id)
             else:
                 engine.listener.received(queue, received, is_from_store=is_from_store, receiver_id=request.receiver_id)
-        engine.metrics.queues.meet(queue).receive_times.observe(perf_counter_ns() - started_ns)
+        engine.metrics.queues.in_use[queue.key].receive_times.observe(perf_counter_ns() - started_ns)
     return Polled(deliveries, is_from_store=is_from_store)

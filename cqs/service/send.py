@@ -1,10 +1,10 @@
 """Implements SendMessage, which checks a message against the rules of its queue and stores it.
 
-    send, send_batch, send_copy ─► check ─► route to shards ─► join concurrent sends ─► send_all ─► one commit
+    check ─► send_checked ─► wait for other attempts ─► length limit ─► route to shards ─► send_all ─► one commit
 
-The pipeline and the fan-out of a topic check and join their messages themselves, and call `send_all`. They leave an
-SDK's retry to `send` and `send_batch`, which wait for its other attempts (`cqs.coherence.retries`). A queue's length
-limit (`cqs.service.length`) applies before the routing, so `send_all` knows nothing of it.
+A message skips each step that does not concern it. An SDK's retry waits for its other attempts
+(`cqs.coherence.retries`), and `cqs.service.length` has the limit. The API and the fan-out of a topic give the messages
+of several queues to `send_all` at once, if these need none of the steps before it.
 
 A FIFO send first claims its deduplication id in the store. The claim returns either a new sequence number, or the
 earlier message with that id:
@@ -21,7 +21,7 @@ When a client disconnects, its send still completes. A send cancelled by a stopp
 
 from collections.abc import Awaitable, Sequence
 from contextlib import suppress
-from functools import lru_cache, partial
+from functools import lru_cache
 from time import perf_counter_ns
 
 import msgspec
@@ -70,7 +70,7 @@ async def send(engine: Engine, queue: Queue, given: MessageInput, sender_id: str
     """Checks one message and stores it durably. `producer` names the sending client, and chooses the shard. Raises the
     SqsError of the rule that the message violates; StoreUnavailable if nothing was stored; OutcomeUnknown if that is
     not known."""
-    (sent,) = await _send_once(engine, queue, [check(engine, queue, given)], sender_id, producer)
+    (sent,) = await send_checked(engine, queue, [check(engine, queue, given)], sender_id, producer)
     if isinstance(sent, SqsError):
         raise sent
     return sent
@@ -83,16 +83,17 @@ async def send_copy(engine: Engine, queue: Queue, given: MessageInput, sender_id
     if is_pool := queue.pool is not None and not engine.tuning.is_strict:
         given = _check_for_pool(engine, queue, given)
     if not is_pool or pool_rules.read_key(given.attributes) is None:
-        (sent,) = await (_route if replaced else _route_fitting)(engine, queue, [given], sender_id, "")
+        (sent,) = await send_checked(engine, queue, [given], sender_id, "", may_overfill=bool(replaced))
         if isinstance(sent, SqsError):
             raise sent
         return sent
-    if not (replaced or await limit.admit(engine, queue, 1)):
-        raise limit.refuse(engine, queue, 1)
-    shard = queue.with_shard(find_shard(queue, "", given.group))
-    addresses = engine.coherence.write_path.allocate_addresses(shard, 1)
-    (message,) = _build_messages(queue.settings, [given], addresses, sender_id, engine.clock.now_ms())
-    await pool_send.append_copy(engine, shard, message, replaced)
+    with await limit.admit(engine, queue, 0 if replaced else 1) as room:
+        if not (replaced or room):
+            raise limit.refuse(engine, queue, 1)
+        shard = queue.with_shard(find_shard(queue, "", given.group))
+        addresses = engine.coherence.write_path.allocate_addresses(shard, 1)
+        (message,) = _build_messages(queue.settings, [given], addresses, sender_id, engine.clock.now_ms())
+        await pool_send.append_copy(engine, shard, message, replaced)
     return _build_results([message], addresses, [0])[0]
 
 
@@ -118,7 +119,7 @@ async def send_batch(
             results.append(error)
         else:
             results.append(None)
-    sent = iter(await _send_once(engine, queue, good, sender_id, producer, may_overfill) if good else [])
+    sent = iter(await send_checked(engine, queue, good, sender_id, producer, may_overfill) if good else [])
     return [next(sent) if result is None else result for result in results]
 
 
@@ -133,6 +134,22 @@ def is_joinable(engine: Engine, queue: Queue, *, is_fifo: bool = False) -> bool:
     """Returns whether the queue's sends may share a commit with those of other standard queues, or of other FIFO
     queues: it is of that kind, neither a pool nor sharded, and in a local store."""
     return queue.settings.is_fifo == is_fifo and queue.pool is None and queue.layout is None and engine.tuning.is_local
+
+
+def send_checked(
+    engine: Engine,
+    queue: Queue,
+    inputs: Sequence[MessageInput],
+    sender_id: str,
+    producer: str,
+    may_overfill: bool = False,
+) -> Awaitable[Sequence[Sent | SqsError]]:
+    """Stores messages that have passed `check`, in one commit for each shard, and returns their results in order. They
+    must all be the same attempt at their calls. Raises as `send`."""
+    is_bounded = queue.flow is not None and queue.flow.messages_max is not None and not may_overfill
+    if is_bounded or queue.layout is not None or ((call := inputs[0].invocation) is not None and call.attempt > 1):
+        return _send_with_steps(engine, queue, inputs, sender_id, producer, is_bounded)
+    return send_all(engine, [(queue, sender_id, inputs)])
 
 
 async def send_all(engine: Engine, parts: Sequence[Part], *, needs_digests: bool = True) -> Sequence[Sent | SqsError]:
@@ -171,7 +188,7 @@ async def send_all(engine: Engine, parts: Sequence[Part], *, needs_digests: bool
             retries.end(appends)
     took_ns = perf_counter_ns() - started_ns
     for queue, _ in appends:
-        engine.metrics.queues.meet(queue).send_times.observe(took_ns)
+        engine.metrics.queues.in_use[queue.key].send_times.observe(took_ns)
     return sent
 
 
@@ -210,27 +227,18 @@ def _warn_of_seconds(arn: str, minute: int) -> None:
     structlog.get_logger("cqs.pools").warning("deliver_at_in_seconds", queue=arn, reason=pool_rules.SECONDS_WARNING)
 
 
-async def _send_once(
-    engine: Engine,
-    queue: Queue,
-    inputs: Sequence[MessageInput],
-    sender_id: str,
-    producer: str,
-    may_overfill: bool = False,
+async def _send_with_steps(
+    engine: Engine, queue: Queue, inputs: Sequence[MessageInput], sender_id: str, producer: str, is_bounded: bool
 ) -> Sequence[Sent | SqsError]:
-    """Stores checked messages. Those of a retry wait for its other attempts first."""
-    route = _route if queue.flow is None or may_overfill else _route_fitting
-    if queue.settings.is_fifo:
-        return await route(engine, queue, inputs, sender_id, producer)
-    retries, parts = engine.coherence.retries, [(queue, inputs)]
-    if (call := inputs[0].invocation) is not None and call.is_repeat:
+    retries, parts = engine.coherence.retries, [] if queue.settings.is_fifo else [(queue, inputs)]
+    if parts and (call := inputs[0].invocation) is not None and call.is_repeat:
         await retries.wait_for_attempts(parts)
         if (current := engine.registry.of_uid(queue.uid)) is None:
             raise QueueDoesNotExist
         queue = current
     retries.begin(parts)
     try:
-        return await route(engine, queue, inputs, sender_id, producer)
+        return await (_route_fitting if is_bounded else _route)(engine, queue, inputs, sender_id, producer)
     finally:
         retries.end(parts)
 
@@ -239,10 +247,11 @@ async def _route_fitting(
     engine: Engine, queue: Queue, inputs: Sequence[MessageInput], sender_id: str, producer: str
 ) -> Sequence[Sent | SqsError]:
     """Stores the checked messages that the queue's length limit admits, and returns QueueFull for the others."""
-    refusals = await find_refusals(engine, queue, inputs)
-    fitting = [given for given, refusal in zip(inputs, refusals, strict=True) if refusal is None]
-    queue = engine.registry.of_uid(queue.uid) or queue  # It may have been purged or resharded during the count.
-    sent = iter(await _route(engine, queue, fitting, sender_id, producer) if fitting else ())
+    with await limit.admit(engine, queue, len(inputs)) as room:
+        refusals = [None] * room if room == len(inputs) else await find_refusals(engine, queue, inputs, room)
+        fitting = [given for given, refusal in zip(inputs, refusals, strict=True) if refusal is None]
+        queue = engine.registry.of_uid(queue.uid) or queue  # It may have been purged or resharded during the count.
+        sent = iter(await _route(engine, queue, fitting, sender_id, producer) if fitting else ())
     return [refusal or next(sent) for refusal in refusals]
 
 
@@ -251,27 +260,10 @@ def _route(
 ) -> Awaitable[Sequence[Sent | SqsError]]:
     """Chooses a shard for each checked message, and stores it there."""
     if queue.layout is None:
-        return _send_to_shard(engine, queue, inputs, sender_id)
+        return send_all(engine, [(queue, sender_id, inputs)])
     numbers = engine.coherence.router.route(queue, producer, [given.group for given in inputs])
     engine.meter.count_sends(queue, producer, numbers, map(message_rules.size_of, inputs))
-    return call_by_shard(queue, numbers, inputs, partial(_send_to_shard, engine, sender_id=sender_id))
-
-
-async def _send_to_shard(
-    engine: Engine, queue: Queue, inputs: Sequence[MessageInput], sender_id: str
-) -> Sequence[Sent | SqsError]:
-    """Stores checked messages in one shard. Concurrent sends of one sender are stored as one batch, unless one may have
-    to wait for an id or a key. Only attempts with one number are joined, since each may wait for those below it."""
-    if queue.settings.is_fifo or queue.pool is not None:
-        return await send_all(engine, [(queue, sender_id, inputs)])
-    attempt = 1 if (call := inputs[0].invocation) is None else call.attempt
-    key, size = ("send", queue.storage_id, queue.version, sender_id, attempt), 0
-    for given in inputs:
-        size += message_rules.size_of(given) if given.attributes else len(given.body)
-    sent, start = await engine.coalescer.call(
-        key, inputs, lambda joined: send_all(engine, [(queue, sender_id, joined)]), size
-    )
-    return sent[start : start + len(inputs)]
+    return call_by_shard(queue, numbers, inputs, lambda shard, own: send_all(engine, [(shard, sender_id, own)]))
 
 
 async def _append_in_order(
@@ -366,4 +358,4 @@ def _md5_of_trace(header: str) -> str:
     return digests.of_attributes((Attribute("AWSTraceHeader", "String", header.encode()),))
 
 
-__all__ = ["MessageInput", "Sent", "send", "send_all", "send_batch", "send_copy"]
+__all__ = ["MessageInput", "Sent", "send", "send_all", "send_batch", "send_checked", "send_copy"]

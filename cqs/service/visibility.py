@@ -32,7 +32,6 @@ from cqs.errors import (
     StoreUnavailable,
 )
 from cqs.model import limits
-from cqs.model.invocation import Invocation
 from cqs.model.queue import Queue
 from cqs.model.receipt import Receipt
 from cqs.service.engine import Engine
@@ -49,25 +48,22 @@ class _Change(NamedTuple):
     is_repeat: bool
 
 
-async def change(
-    engine: Engine, queue: Queue, handle: str, timeout_ms: int, invocation: Invocation | None = None
-) -> None:
+async def change(engine: Engine, queue: Queue, handle: str, timeout_ms: int, is_repeat: bool = False) -> None:
     """Makes the message visible `timeout_ms` from now, or at once for 0. Raises ReceiptHandleIsInvalid,
     ReceiptHandleExpired (gone; FIFO: the lease is over), InvalidParameterValue (over 12 h after the receive),
     QueueDoesNotExist, StoreUnavailable, OutcomeUnknown."""
-    error = (await change_batch(engine, queue, [(handle, timeout_ms)], invocation))[0]
+    error = (await change_batch(engine, queue, [(handle, timeout_ms)], is_repeat))[0]
     if error is not None:
         raise error
 
 
 async def change_batch(
-    engine: Engine, queue: Queue, changes: Sequence[tuple[str, int]], invocation: Invocation | None = None
+    engine: Engine, queue: Queue, changes: Sequence[tuple[str, int]], is_repeat: bool = False
 ) -> list[SqsError | None]:
     """Changes several timeouts as `change` does, with one durable write for each shard. Returns the error of each, or
-    None."""
+    None. `is_repeat` says that they are an SDK's retries."""
     receipts = [engine.receipts.read(handle, queue.uid) for handle, _ in changes]
     numbers = await engine.coherence.router.locate(queue, receipts)
-    is_repeat = invocation is not None and invocation.is_repeat
     wanted = [_Change(handle, receipt, ms, is_repeat) for receipt, (handle, ms) in zip(receipts, changes, strict=True)]
     return await call_by_shard(queue, numbers, wanted, partial(_change_in_shard, engine))
 
@@ -78,16 +74,15 @@ async def _change_in_shard(engine: Engine, queue: Queue, changes: Sequence[_Chan
     done: list[tuple[Receipt, int]] = []
     try:
         with reporting_changes(engine, queue, [one.receipt for one in changes if one.receipt], done):
-            for one in changes:
-                until_ms = now_ms + one.timeout_ms
-                try:
-                    receipt = await _hide(engine, queue, one, until_ms)
-                except SqsError as error:
-                    errors.append(error)
-                else:
-                    errors.append(None)
-                    if receipt is not None:
-                        done.append((receipt, until_ms))
+            failure = None
+            for one, hidden in zip(changes, await _hide_all(engine, queue, changes, now_ms), strict=True):
+                errors.append(hidden if isinstance(hidden, SqsError) else None)
+                if isinstance(hidden, Receipt):
+                    done.append((hidden, now_ms + one.timeout_ms))
+                elif hidden is not None and not isinstance(hidden, SqsError):
+                    failure = failure or hidden
+            if failure is not None:
+                raise failure
             if done:
                 await engine.coherence.lease_path.store_leases(queue, done)
     except QueuePurged as purged:
@@ -114,6 +109,22 @@ def reporting_changes(
             raise
         for receipt, until_ms in changes:
             engine.listener.hidden(queue, receipt, until_ms)
+
+
+async def _hide_all(
+    engine: Engine, queue: Queue, changes: Sequence[_Change], now_ms: int
+) -> Sequence[Receipt | BaseException | None]:
+    """Returns what `_hide` returns or raises for each change. A remote cache gets them all in one round trip."""
+    hides = (_hide(engine, queue, one, now_ms + one.timeout_ms) for one in changes)
+    if len(changes) > 1 and not engine.tuning.is_local:
+        return await asyncio.gather(*hides, return_exceptions=True)
+    outcomes: list[Receipt | BaseException | None] = []
+    for hide in hides:
+        try:
+            outcomes.append(await hide)
+        except Exception as error:
+            outcomes.append(error)
+    return outcomes
 
 
 async def _hide(engine: Engine, queue: Queue, change: _Change, until_ms: int) -> Receipt | None:

@@ -25,7 +25,7 @@ def count_from_store(nodes: Sequence[ApiNode]) -> int:
 
 
 def count_pipelined(nodes: Sequence[ApiNode]) -> int:
-    """How many calls the nodes have answered in `cqs.api.pipeline`. They must run."""
+    """How many calls the nodes have served in groups. They must run."""
     return _sum_up(_PIPELINED, nodes)
 
 

@@ -196,7 +196,7 @@ async def perform(
             await find_the_rest(place, run, list(run.urls))
         await demand_no_stall(place, run)
         if place.ring is not None and not await asyncio.to_thread(count_pipelined, place.nodes):
-            run.history.unmet.append("not true: calls go through the pipeline")
+            run.history.unmet.append("not true: calls are served in groups")
         await place.stop_nodes()
         if not run.history.faults and (stalled := read_stalls(node.log for node in place.nodes)):
             run.history.unmet.append(f"reported as stalled without a fault: {sorted(stalled)}")

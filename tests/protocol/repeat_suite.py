@@ -3,7 +3,7 @@
 import pytest
 
 from cqs.model.sharding.shard import shard_of
-from tests.protocol.pipeline_site import Site
+from tests.protocol.executor_site import Site
 from tests.support.waiting import eventually
 
 KINDS = {"plain": {}, "q.fifo": {}, "fair": {}, "pool": {"cqs:pool": "true"}, "sharded": {"cqs:shards": "4"}}
@@ -56,7 +56,6 @@ class RepeatRules:
         calls = [consumer.receive(1, call, WaitTimeSeconds=wait_s) for call in "xyz"]
         lost = [await answered(one) for one in calls]
 
-        assert consumer.queue.layout or not any(one.task for one in lost)
         for call, first in zip("xyz", lost, strict=True):
             second = await answered(consumer.receive(2, call, WaitTimeSeconds=wait_s))
             assert second.bodies == (first.bodies or second.bodies)

@@ -12,7 +12,6 @@ from cqs.api.admission import CALLS_BYTES, PEEK_BYTES, Admission
 from cqs.errors import OutcomeUnknown, StoreBehind, StoreUnavailable
 from cqs.model.limits import MESSAGE_SIZE_MAX
 from cqs.service.topics import fan_out
-from cqs.util.coalescer import BYTES_MAX
 from cqs.util.fair_semaphore import FairSemaphore
 from tests.protocol.stalling import occupy, stall
 from tests.protocol.wire import wire
@@ -29,9 +28,8 @@ RECEIVE_TEN = wire(json_request("ReceiveMessage", b'{"QueueUrl":"/000000000000/o
 async def world(monkeypatch):
     """Sheds only when a test says so."""
     monkeypatch.setattr(FairSemaphore, "_keep_ticking", lambda _: None)
-    made = await make_world(waits=True)
-    admission = made.dispatcher.admission = Admission(requests_bytes_max=20_000_000, burst_s=0)
-    yield made
+    admission = Admission(requests_bytes_max=20_000_000, burst_s=0)
+    yield await make_world(waits=True, admission=admission)
     assert (admission.calls.free, admission.answers.free) == (CALLS_BYTES, admission.answers.capacity)
 
 
@@ -51,7 +49,7 @@ async def test_flood_of_sends_is_bounded_in_bytes_and_stops_no_other_call(world)
     await eventually(lambda: len(appends) + admission.waiting_count + admission.shed_count == 40)
 
     assert (len(appends), admission.waiting_count, admission.shed_count) == (23, 14, 3)
-    assert max(sum(one.size for one in messages) for _, messages in appends) <= BYTES_MAX
+    assert {len(messages) for _, messages in appends} == {1}
     assert (await world.json("SendMessage", QueueUrl="other", MessageBody=LARGE)).status == 200
     assert (await world.json("ReceiveMessage", QueueUrl=STANDARD)).status == 200
     assert (await world.json("GetQueueAttributes", QueueUrl=STANDARD)).status == 200
@@ -276,8 +274,8 @@ async def test_clients_that_do_not_read_lose_their_room_and_their_messages_to_on
 @pytest.mark.parametrize("mode", ["legacy", "standard"])
 @pytest.mark.parametrize("service", ["sqs", "sns"])
 async def test_boto3_repeats_a_call_that_was_shed(service, mode):
-    world = await make_world()
-    admission = world.dispatcher.admission = Admission(burst_s=0)
+    admission = Admission(burst_s=0)
+    world = await make_world(admission=admission)
     async with world.listening() as door:
         client = boto3.client(service, "us-east-1", endpoint_url=f"http://127.0.0.1:{door.port}", aws_access_key_id="a",
                               aws_secret_access_key="b", config=Config(retries={"mode": mode}))  # fmt: skip

@@ -40,7 +40,7 @@ RECEIVE = wire(json_request("ReceiveMessage", json.dumps({"QueueUrl": STANDARD})
 LARGE = "." * 1_000_000
 BUFFER = 16_384
 KEY = b"key"
-ALWAYS = ("uvloop", "direct", True), ("uvloop", "standby", True), ("uvloop", "pipeline", False)
+ALWAYS = ("uvloop", "direct", True), ("uvloop", "standby", True), ("uvloop", "unheld", False)
 
 
 class Scene:
@@ -57,10 +57,10 @@ class Scene:
     async def start(self):
         self.world = await make_world(waits=True)
         self.engine, self.admission = self.world.dispatcher.engine, self.world.dispatcher.admission
-        self.is_pipelined, self.reject = False, self.world.dispatcher.reject
+        self.reject = self.world.dispatcher.reject
         fingerprint = hashlib.sha256(self.tls.client.get_ca_certs(True)[0]).digest() if self.tls else b""
         host = Host(KEY, lambda: fingerprint, lambda: True)
-        dispatcher = self.world.dispatcher if self.lane == "pipeline" else self
+        dispatcher = self.world.dispatcher if self.lane == "unheld" else self
         site = Site(dispatcher, lambda: self.why_not_ready, is_shedding=lambda: self.is_shedding)
         await self.listen(HttpServer(site, host=host))
         if self.lane == "standby":
@@ -84,15 +84,18 @@ class Scene:
             explain_refusal=lambda _: "It stands by.",
             pass_on=lambda request, _, *more, **named: relay.pass_on(request, *more, **named),
         )
-        parts = {"origins": Origins(), "base_urls": BaseUrls(), "successor": successor, "is_standby": True}
+        parts = {"origins": Origins(), "base_urls": BaseUrls(), "successor": successor}
         return Dispatcher(self.engine, OpenAccess(), RequestIds(random.Random(2)), **parts)
 
-    async def dispatch(self, request, caller=None):
-        reply = await self.world.dispatcher.dispatch(request, caller)
+    def submit(self, request):
+        request.client.run = asyncio.ensure_future(self.serve(request))
+
+    async def serve(self, request):
+        reply = await self.world.dispatcher.dispatch(request)
         self.has_acted.set()
         await self.may_answer.wait()
         self.before_answer()
-        return reply
+        request.client.answer(reply)
 
     async def connect(self, data):
         client = socket.socket()
@@ -117,7 +120,9 @@ class Scene:
 def play(request, tmp_path, monkeypatch, caplog):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr("cqs.api.http.tls.SHUTDOWN_S", 0.001)
-    monkeypatch.setattr(parameters, "wait_ms", lambda seconds: 3_600_000 if seconds else 0)
+    monkeypatch.setattr(
+        parameters, "read_receive", lambda count, _, wait_s: (count or 1, None, 3_600_000 if wait_s else 0)
+    )
     run, lane, is_secure = request.param
 
     async def play(test):
@@ -344,7 +349,7 @@ async def test_messages_that_go_back_after_a_half_close_are_not_also_sent(scene)
     assert b"hello" not in await read_all(client)
 
 
-@on_lanes("pipeline", "direct", "standby")
+@on_lanes("unheld", "direct", "standby")
 async def test_receivers_that_closed_during_a_stall_take_nothing(scene):
     """The server stalls while this coroutine does not yield."""
 
@@ -426,8 +431,8 @@ async def test_only_a_server_that_cannot_serve_closes_after_a_503(scene):
     def refuse(*_):
         raise errors.pop(0)
 
-    scene.world.dispatcher.check = refuse
-    scene.world.dispatcher._failures.log = lambda *_: None
+    scene.world.dispatcher.access.authenticate = refuse
+    scene.world.dispatcher.replies.errors.log_failure = lambda *_: None
     client = await scene.connect(SEND)
     assert await read_status(client) == 503
 

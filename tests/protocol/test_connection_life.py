@@ -28,7 +28,7 @@ async def test_pipelined_requests_are_answered_in_order() -> None:
 async def test_a_long_row_of_requests_that_are_answered_at_once_is_served() -> None:
     refused = wire(json_request("SendMessage", b'{"QueueUrl":"q","MessageBody":"x"}'))
     world = await make_world()
-    world.dispatcher.check = Mock(side_effect=MissingAuthenticationToken)
+    world.dispatcher.access.authenticate = Mock(side_effect=MissingAuthenticationToken)
     async with world.listening() as door:
         reader, writer = await door.connect()
         writer.write(refused * 500)

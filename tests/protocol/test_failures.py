@@ -10,7 +10,8 @@ from structlog.testing import capture_logs
 
 from cqs.api.auth.access import OpenAccess
 from cqs.api.auth.cors import Origins
-from cqs.api.dispatch import LINES_PER_SECOND, Dispatcher
+from cqs.api.dispatch import Dispatcher
+from cqs.api.error_replies import LINES_PER_SECOND
 from cqs.api.request import RequestIds
 from cqs.api.urls import BaseUrls
 from cqs.errors import OutcomeUnknown, StoreUnavailable

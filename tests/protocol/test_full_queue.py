@@ -1,4 +1,4 @@
-"""What a client gets from a full queue, whether or not the pipeline takes its call."""
+"""What a client gets from a full queue."""
 
 import json
 

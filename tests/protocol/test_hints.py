@@ -6,7 +6,7 @@ from urllib.parse import unquote
 import pytest
 from structlog.testing import capture_logs
 
-from cqs.api.dispatch import HINT_BYTES_MAX, LINES_PER_SECOND
+from cqs.api.error_replies import HINT_BYTES_MAX, LINES_PER_SECOND
 from tests.protocol.world import STANDARD, headers_of, make_world, text_of
 
 CASES = [

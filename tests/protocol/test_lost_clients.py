@@ -7,7 +7,7 @@ import json
 import pytest
 
 from cqs.api.actions import parameters
-from cqs.api.request import Reply, Request
+from cqs.api.request import Request
 from cqs.service import delete
 from tests.protocol.world import (
     FIFO,
@@ -48,7 +48,7 @@ async def test_message_sent_after_a_poller_left_goes_to_the_next_one() -> None:
 
 
 async def test_a_poll_ends_when_its_client_disconnects(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(parameters, "wait_ms", lambda _: 3_600_000)
+    monkeypatch.setattr(parameters, "read_receive", lambda *_: (1, None, 3_600_000))
     world = await make_world(waits=True)
     async with world.listening() as door:
         _, stayed = await door.connect()
@@ -71,15 +71,18 @@ class GoneBeforeTheAnswer:
 
     def __init__(self, world: ApiHarness) -> None:
         self._dispatcher = world.dispatcher
-        self.engine, self.is_pipelined = world.dispatcher.engine, False
+        self.engine = world.dispatcher.engine
         self.has_found = asyncio.Event()
         self.may_answer = asyncio.Event()
 
-    async def dispatch(self, request: Request, caller=None) -> Reply:
-        reply = await self._dispatcher.dispatch(request, caller)
+    def submit(self, request: Request) -> None:
+        request.client.run = asyncio.ensure_future(self._serve(request))
+
+    async def _serve(self, request: Request) -> None:
+        reply = await self._dispatcher.dispatch(request)
         self.has_found.set()
         await self.may_answer.wait()
-        return reply
+        request.client.answer(reply)
 
 
 async def test_message_whose_answer_reached_nobody_is_ready_again_and_uncounted() -> None:

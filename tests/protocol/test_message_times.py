@@ -13,8 +13,8 @@ from cqs.service.receive import ReceiveRequest, receive
 from cqs.telemetry.metrics.histogram import MessageTimes
 from cqs.telemetry.metrics.node import NodeMetrics
 from cqs.telemetry.metrics.workers import build_share, queue_key, together
+from tests.protocol.executor_site import Site, list_codes
 from tests.protocol.measured import measured, measured_bench
-from tests.protocol.pipeline_site import Site, list_codes
 from tests.support.cluster import two_nodes
 
 HOUR_MS = 3_600_000
@@ -123,7 +123,7 @@ async def test_the_fast_path_counts_each_queue_of_a_commit():
     await pass_ms(bench, 30)
     await list_codes([site.offer("DeleteMessage", name, ReceiptHandle=handles[name]) for name in "ab"])
 
-    assert site.dispatcher.pipelined_count == 4
+    assert site.dispatcher.executor.grouped_count == 4
     assert [read_times(bench, queue) for queue in queues] == [((1, 100), (1, 130)), ((1, 200), (1, 30))]
 
 
@@ -167,7 +167,7 @@ async def test_a_dead_letter_waits_from_its_arrival():
 
 def test_clock_skew_never_lowers_the_sum():
     times = MessageTimes()
-    times.record(5)
-    times.record(-300)
+    times.observe(5)
+    times.observe(-300)
 
     assert (times.counts[0], times.total) == (2, 5)

@@ -12,7 +12,7 @@ from cqs.model.limits import MESSAGE_SIZE_MAX
 from cqs.model.sharding.shard import shard_of
 from cqs.store.interface import Unreadable
 from cqs.util.fair_semaphore import FairSemaphore
-from tests.protocol.pipeline_site import Site, list_codes
+from tests.protocol.executor_site import Site, list_codes
 from tests.protocol.stalling import stall
 from tests.protocol.world import headers_of
 from tests.support.cluster import two_nodes
@@ -43,7 +43,7 @@ async def send_without_cached_bodies(site, queue, count):
 
 @pytest.mark.parametrize("error", [StoreBehind, StoreUnavailable])
 @pytest.mark.parametrize("wait_s", [0, 3])
-@pytest.mark.parametrize("count", [1, 2], ids=["alone", "in the pipeline"])
+@pytest.mark.parametrize("count", [1, 2], ids=["alone", "in a group"])
 async def test_a_receive_waits_out_its_time_without_a_busy_loop(site, count, wait_s, error):
     clock, read_path = site.town.clock, site.node.engine.coherence.read_path
     began_s = clock.monotonic_s()

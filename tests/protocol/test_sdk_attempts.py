@@ -4,7 +4,7 @@ import pytest
 
 from cqs.api.invocations import read_attempt
 from cqs.service.engine import Tuning
-from tests.protocol.pipeline_site import Site
+from tests.protocol.executor_site import Site
 from tests.protocol.repeat_suite import answered
 from tests.support.cluster import two_nodes
 from tests.support.engine import make_bench

@@ -72,7 +72,6 @@ async def traced() -> AsyncIterator[Traced]:
         cache=tracing.cache(engine.cache),
         store=tracing.store(engine.store),
         listener=CompositeListener(engine.listener, tracing.listener),
-        tuning=replace(engine.tuning, is_coalescing_on=False),
     )
     await bootstrap.start(engine)
     dispatcher = tracing.dispatcher(

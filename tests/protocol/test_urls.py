@@ -4,6 +4,7 @@ import pytest
 
 from cqs.api import urls
 from cqs.api.urls import URL_LENGTH_MAX, BaseUrls, parse_own_name, parse_path, parse_queue_url
+from cqs.errors import QueueDoesNotExist
 from cqs.model.queue import QueueName
 from tests.support.engine import make_bench
 
@@ -77,11 +78,12 @@ async def test_queue_is_found_by_the_url_that_is_written_for_it(public_url: str)
 
 
 def test_long_url_is_not_kept_in_memory() -> None:
-    kept = urls._parse_queue_url.cache_info().currsize
+    kept = urls.resolve_name.cache_info().currsize
 
-    parse_queue_url("/000000000000/orders?" + "y" * URL_LENGTH_MAX)
+    with pytest.raises(QueueDoesNotExist):
+        urls.resolve_name("/000000000000/orders?" + "y" * URL_LENGTH_MAX, "000000000000", True)
 
-    assert urls._parse_queue_url.cache_info().currsize == kept
+    assert urls.resolve_name.cache_info().currsize == kept
 
 
 @pytest.mark.parametrize(

@@ -18,6 +18,7 @@ from dataclasses import dataclass
 from typing import Any
 from urllib.parse import urlencode
 
+from cqs.api.admission import Admission
 from cqs.api.auth.access import OpenAccess
 from cqs.api.auth.cors import Origins
 from cqs.api.dispatch import Dispatcher
@@ -130,7 +131,7 @@ async def read_answer(reader: asyncio.StreamReader) -> Answer:
 
 
 async def make_world(
-    *, waits: bool = False, bench: Bench | None = None, is_strict: bool = False, origins: Origins | None = None
+    *, waits: bool = False, bench: Bench | None = None, is_strict: bool = False, origins: Origins | None = None, admission: Admission | None = None
 ) -> ApiHarness:
     bench = bench or await make_bench(tuning=Tuning(is_local=True))
     standard = await bench.create("orders")
@@ -143,6 +144,7 @@ async def make_world(
         RequestIds(random.Random(1)),
         origins=origins or Origins(),
         base_urls=BaseUrls(),
+        admission=admission,
         is_strict=is_strict,
     )
     return ApiHarness(bench, dispatcher, standard, fifo)

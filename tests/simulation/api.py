@@ -1,6 +1,5 @@
-"""A node's API without HTTP: JSON requests go through its pipeline and its dispatcher, as they do on the fast path."""
+"""A node's API without HTTP: JSON requests go straight to its dispatcher."""
 
-import asyncio
 import json
 import random
 from collections import Counter
@@ -9,11 +8,8 @@ from typing import Any, NamedTuple
 from cqs.api.auth.access import OpenAccess
 from cqs.api.auth.cors import Origins
 from cqs.api.dispatch import Dispatcher
-from cqs.api.invocations import read_attempt
-from cqs.api.pipeline import Pipeline
 from cqs.api.request import Head, Reply, Request, RequestIds
 from cqs.api.urls import BaseUrls
-from cqs.model.identity import Caller
 from cqs.model.queue import QueueName
 from cqs.model.receipt import Receipt
 from cqs.service.engine import Engine
@@ -32,42 +28,30 @@ class Answered(NamedTuple):
     receive_count: int
 
 
-class _Dispatcher(Dispatcher):
+def _reply_with_error(call, error, request_id):
     """Replies with the exception itself, since the wire would hide a bug behind ServiceUnavailable."""
-
-    def _error_reply(self, family, codec, error, *_):
-        return type(error).__name__, Reply(500, [(b"error", error)], b"")
-
-    def _report_held_up(self, *_):
-        """Logs nothing, as for an error's reply. The cause is one of those that a receive may meet."""
-
-
-class _Connection:
-    """Of one call. `result`: the pipeline's reply, or the arguments for the dispatcher."""
-
-    def __init__(self) -> None:
-        self.run: asyncio.Task[None] | None = None
-        self.result: asyncio.Future = asyncio.get_running_loop().create_future()
-
-    def answer(self, reply: Reply) -> None:
-        if not self.result.cancelled():
-            self.result.set_result(reply)
-
-    def dispatch(self, request: Request, caller: Caller | None) -> None:
-        if not self.result.cancelled():
-            self.result.set_result((request, caller))
+    return type(error).__name__, Reply(500, [(b"error", error)], b"")
 
 
 class Api:
     """Call it in the node's process. Calls raise the error that the client would be told of."""
 
     def __init__(self, engine: Engine, shared: Counter[str]) -> None:
-        """`shared` counts by action the calls that the pipeline answered together with the one before."""
-        self.engine, self._shared = engine, shared
+        """`shared` counts by action the calls that were answered together with the one before."""
+        self.engine = engine
         ids = RequestIds(random.Random(0))
-        self._dispatcher = _Dispatcher(engine, OpenAccess(), ids, origins=Origins(), base_urls=BaseUrls())
-        self._pipeline = Pipeline(self._dispatcher, asyncio.get_running_loop())
-        self._last_run: asyncio.Task[None] | None = None
+        self._dispatcher = Dispatcher(engine, OpenAccess(), ids, origins=Origins(), base_urls=BaseUrls())
+        replies, answer = self._dispatcher.replies, self._dispatcher.replies.answer
+        replies.errors.build = _reply_with_error
+        replies.errors.log_failure = lambda *_: None  # The cause of an empty answer is one that a receive may meet.
+
+        def count_shared(calls, outcomes):
+            count = answer(calls, outcomes)
+            if count:
+                shared[calls[0].action] += count - 1
+            return count
+
+        replies.answer = count_shared
 
     async def send(self, name: QueueName, inputs: list[MessageInput], producer: str, headers: Head) -> list[str | None]:
         """Returns the id of each message; None = it failed alone."""
@@ -108,21 +92,7 @@ class Api:
             **headers,
         }
         body = json.dumps({"QueueUrl": f"http://localhost/{name.account}/{name.name}", **members}).encode()
-        connection, request = _Connection(), Request(b"POST", b"/", [], body, head=head)
-        if not self._pipeline.offer(connection, request, head):
-            assert read_attempt(head)[1] > 1
-            connection.dispatch(request, None)
-        try:
-            reply = await connection.result
-        except asyncio.CancelledError:
-            if connection.run is not None:
-                connection.run.cancel()
-            raise
-        if not isinstance(reply, Reply):
-            reply = await self._dispatcher.dispatch(*reply)
-        elif reply.status == 200:
-            self._shared[action] += connection.run is self._last_run
-            self._last_run = connection.run
+        reply = await self._dispatcher.dispatch(Request(b"POST", b"/", [], body, head=head))
         if reply.status != 200:
             # The collector does not see into a reply, so one that kept the error and its frames would never be freed.
             raise reply.headers.pop(0)[1]

@@ -34,7 +34,7 @@ def test_retries_take_effect_once_through_kills_of_nodes(queue, seed):
 def test_a_node_that_takes_equal_calls_for_retries_loses_messages(monkeypatch):
     numbers = iter(range(10**6))
     monkeypatch.setattr(
-        "cqs.api.pipeline.identify_messages", lambda *call, attempt: identify_messages(*call, 2 + next(numbers) % 250)
+        "cqs.api.verbs.send.identify_messages", lambda *call: identify_messages(*call[:-1], 2 + next(numbers) % 250)
     )
 
     assert "lost among equal sends" in find_rules(LOSSY)

@@ -31,7 +31,7 @@ def test_thousands_of_seeds_break_no_promise(batch):
 
 
 @pytest.mark.slow
-def test_the_nodes_serve_calls_together_in_their_pipelines():
+def test_the_nodes_serve_calls_together_in_groups():
     shared, seeds = Counter(), iter(range(SLOW))
     while shared.keys() != {"SendMessageBatch", "ReceiveMessage", "DeleteMessage"}:
         seed = next(seeds, None)

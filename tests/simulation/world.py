@@ -75,7 +75,7 @@ class Simulation:
         self.asked: list[SimulatedNode] = []
         """If any, the only nodes that clients call."""
         self.shared_calls: Counter[str] = Counter()
-        """By action, the calls that a pipeline has served together with another."""
+        """By action, the calls that an executor has served together with another."""
         self.is_calm = self.is_drained = False
 
     def make_clock(self) -> VirtualClock:

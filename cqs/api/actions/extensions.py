@@ -5,8 +5,7 @@ import re
 from contextlib import suppress
 
 from cqs.api.actions import parameters, queues
-from cqs.api.actions.message_attributes import parse_attributes, to_wire
-from cqs.api.actions.messages import system_attributes
+from cqs.api.actions.message_attributes import parse_attributes, system_attributes, to_wire
 from cqs.api.actions.node_statistics import node_statistics
 from cqs.api.context import Context
 from cqs.cache.interface import State

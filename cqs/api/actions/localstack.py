@@ -3,8 +3,7 @@ as the result of a receive."""
 
 import msgspec
 
-from cqs.api.actions.message_attributes import to_wire
-from cqs.api.actions.messages import system_attributes
+from cqs.api.actions.message_attributes import system_attributes, to_wire
 from cqs.api.context import Context
 from cqs.cache.interface import State
 from cqs.model import digests

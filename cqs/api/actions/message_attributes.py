@@ -10,12 +10,25 @@ from collections.abc import Mapping, Sequence
 from cqs.api.request import Head
 from cqs.errors import InvalidParameterValue
 from cqs.model import limits
-from cqs.model.message import Attribute
-from cqs.shapes.messages import MessageAttributeValue
+from cqs.model.message import Attribute, Message, format_sequence
+from cqs.shapes.messages import MessageAttributeValue, ReceiveMessageRequest
 
 TRACE_HEADER = "AWSTraceHeader"
 TRACE_ID = b"x-amzn-trace-id"
 _ALL = frozenset({"All", "*", ".*"})
+SYSTEM_ATTRIBUTES = frozenset(
+    {
+        "SenderId",
+        "SentTimestamp",
+        "ApproximateReceiveCount",
+        "ApproximateFirstReceiveTimestamp",
+        "SequenceNumber",
+        "MessageDeduplicationId",
+        "MessageGroupId",
+        "AWSTraceHeader",
+        "DeadLetterQueueSourceArn",
+    }
+)
 
 
 def parse_attributes(values: Mapping[str, MessageAttributeValue]) -> tuple[Attribute, ...]:
@@ -71,6 +84,30 @@ class AttributeFilter:
         """Returns whether the name begins with a requested prefix. Costs the length of the name, not the number of
         prefixes: a request may contain a million of them."""
         return bool(self._prefixes) and any(name[:length] in self._prefixes for length in range(len(name) + 1))
+
+
+def name_system_attributes(request: ReceiveMessageRequest) -> frozenset[str]:
+    """Returns the names in AttributeNames and MessageSystemAttributeNames, combined. Unknown names select nothing."""
+    names = frozenset((*(request.attribute_names or ()), *(request.message_system_attribute_names or ())))
+    return SYSTEM_ATTRIBUTES if "All" in names or "ALL" in names else names
+
+
+def system_attributes(message: Message, receive_count: int, first_receive_ms: int) -> dict[str, str]:
+    """Returns all system attributes that the message has. `receive_count` and `first_receive_ms` are those in its
+    queue; the reported values also include the queues that received it before it became a dead letter."""
+    receive_count += message.earlier_receives
+    known = {
+        "SenderId": message.sender_id,
+        "SentTimestamp": str(message.sent_ms),
+        "ApproximateReceiveCount": str(receive_count),
+        "ApproximateFirstReceiveTimestamp": str(message.earlier_first_ms or first_receive_ms) if receive_count else "",
+        "SequenceNumber": format_sequence(message.sequence) if message.dedup_id else "",  # only FIFO messages have both
+        "MessageDeduplicationId": message.dedup_id or "",
+        "MessageGroupId": message.group or "",
+        "AWSTraceHeader": message.trace_header or "",
+        "DeadLetterQueueSourceArn": message.source_arn or "",
+    }
+    return {name: value for name, value in known.items() if value}
 
 
 def to_wire(attributes: Sequence[Attribute]) -> dict[str, MessageAttributeValue]:

@@ -2,6 +2,7 @@
 share."""
 
 from collections.abc import Mapping, Sequence
+from functools import lru_cache
 from typing import ClassVar, Protocol
 
 from cqs.api.errors import to_wire_error
@@ -17,6 +18,8 @@ from cqs.errors import (
 )
 from cqs.model import limits
 from cqs.shapes.batches import BatchResultErrorEntry
+
+_IF_PROVIDED = "Must be >= 0 and <= {}, if provided."
 
 
 class Entry(Protocol):
@@ -35,37 +38,29 @@ class Batch(Protocol):
     def entries(self) -> Sequence[Entry]: ...
 
 
-def receive_count(count: int | None) -> int:
-    """Returns the checked MaxNumberOfMessages, which is 1 by default."""
-    if count is None:
-        return 1
-    if not 1 <= count <= limits.RECEIVE_COUNT_MAX:
+@lru_cache(256)
+def read_receive(count: int | None, visibility_s: int | None, wait_s: int | None) -> tuple[int, int | None, int | None]:
+    """Checks MaxNumberOfMessages, which is 1 by default, VisibilityTimeout and WaitTimeSeconds. Returns them with the
+    times in milliseconds."""
+    if count is not None and not 1 <= count <= limits.RECEIVE_COUNT_MAX:
         reason = f"Must be between 1 and {limits.RECEIVE_COUNT_MAX}, if provided."
         raise InvalidParameterValue.of(count, "MaxNumberOfMessages", reason)
-    return count
-
-
-def wait_ms(seconds: int | None) -> int | None:
-    """Checks WaitTimeSeconds, if it is given, and converts it to milliseconds."""
-    return _milliseconds("WaitTimeSeconds", seconds, limits.WAIT_S_MAX, "Must be >= 0 and <= {}, if provided.")
+    return (
+        count or 1,
+        None if visibility_s is None else visibility_ms(visibility_s),
+        None if wait_s is None else _milliseconds("WaitTimeSeconds", wait_s, limits.WAIT_S_MAX, _IF_PROVIDED),
+    )
 
 
 def visibility_ms(seconds: int) -> int:
     """Checks VisibilityTimeout, and converts it to milliseconds."""
-    checked = optional_visibility_ms(seconds)
-    assert checked is not None
-    return checked
-
-
-def optional_visibility_ms(seconds: int | None) -> int | None:
-    """Checks VisibilityTimeout, if it is given, and converts it to milliseconds."""
-    reason = "Must be >= 0 and <= {}, if provided."
-    return _milliseconds("VisibilityTimeout", seconds, limits.VISIBILITY_S_MAX, reason)
+    return _milliseconds("VisibilityTimeout", seconds, limits.VISIBILITY_S_MAX, _IF_PROVIDED)
 
 
 def delay_ms(seconds: int | None, seconds_max: int = limits.DELAY_S_MAX) -> int | None:
     """Checks DelaySeconds, if it is given, and converts it to milliseconds."""
-    return _milliseconds("DelaySeconds", seconds, seconds_max, "DelaySeconds must be >= 0 and <= {}.")
+    reason = "DelaySeconds must be >= 0 and <= {}."
+    return None if seconds is None else _milliseconds("DelaySeconds", seconds, seconds_max, reason)
 
 
 def page_limit(results: int | None) -> int | None:
@@ -106,9 +101,15 @@ def failed_entry(entry_id: str, error: SqsError) -> BatchResultErrorEntry:
     return BatchResultErrorEntry(id=entry_id, sender_fault=entry.is_sender, code=entry.query_code, message=error.text)
 
 
-def _milliseconds(parameter: str, seconds: int | None, seconds_max: int, reason: str) -> int | None:
-    if seconds is None:
-        return None
+def split_entries(ids: list[str], errors: Sequence[SqsError | None]) -> tuple[list[str], list[BatchResultErrorEntry]]:
+    """Returns the ids of a batch's entries that have succeeded, and the entries that have failed."""
+    if not any(errors):
+        return ids, []
+    pairs = list(zip(ids, errors, strict=True))
+    return [one for one, error in pairs if not error], [failed_entry(one, error) for one, error in pairs if error]
+
+
+def _milliseconds(parameter: str, seconds: int, seconds_max: int, reason: str) -> int:
     if not 0 <= seconds <= seconds_max:
         raise InvalidParameterValue.of(seconds, parameter, reason.format(seconds_max))
     return seconds * 1000

@@ -21,6 +21,8 @@ from urllib.parse import urlsplit
 from cqs.api.errors import HostRefused, OriginRefused
 from cqs.api.request import Head, Headers
 
+BROWSER_FIELDS = b"origin", b"sec-fetch-site"
+"""A POST that has none of these header fields needs no check."""
 LOCAL = ("http://localhost:*", "http://127.0.0.1:*", "http://[::1]:*")
 _PORT = re.compile(rb":[0-9]*\Z")
 _PRIVATE_NAME = re.compile(

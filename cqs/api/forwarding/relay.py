@@ -191,4 +191,4 @@ def _mark_held(request: Request, held_ms: int) -> Request:
     value = b"%d" % held_ms
     headers = [*(one for one in request.headers if one[0].lower() != HELD), (HELD, value)] if request.headers else []
     head = request.head and {**request.head, HELD: value}
-    return msgspec.structs.replace(request, headers=headers, head=head, waited_ms=0)
+    return msgspec.structs.replace(request, headers=headers, head=head)

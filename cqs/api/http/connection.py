@@ -33,13 +33,11 @@ from cqs.api.http.limits import HttpLimits, check_head
 from cqs.api.http.memory_budget import UNCOUNTED_BYTES, MemoryBudget, Reservation
 from cqs.api.http.paths import may_be_page, refuse_disabled
 from cqs.api.http.probes import answer_early
-from cqs.api.http.responses import CONTINUE, TIMED_OUT, Outbox, ReplyWriter, announce
+from cqs.api.http.responses import CONTINUE, TIMED_OUT, ReplyWriter, announce
 from cqs.api.http.scheme_log import TLS_START
 from cqs.api.http.site import Site
 from cqs.api.http.transports import close_if_written, watch_hang_up
-from cqs.api.pipeline import Pipeline
 from cqs.api.request import SLICE_BYTES, Reply, Request
-from cqs.model.identity import Caller
 from cqs.util.aio import run_eagerly
 from cqs.util.fair_semaphore import Permit
 
@@ -58,8 +56,6 @@ class Server(Protocol):
     """Holds what the connections of a process share (`cqs.api.http.server`)."""
 
     site: Site
-    pipeline: Pipeline
-    outbox: Outbox
     limits: HttpLimits
     host: Host | None
     connections: Connections
@@ -147,14 +143,7 @@ class Connection(asyncio.Protocol):
         self._state, head = _State.CALL, self._head
         fields = None if head.repeats_name else head.fields
         request = Request(head.method, head.target, head.headers, body, self.address, self, fields, self.is_secure)
-        if not (fields and head.method == b"POST" and self._server.pipeline.offer(self, request, fields)):
-            self.dispatch(request)
-
-    def dispatch(self, request: Request, caller: Caller | None = None) -> None:
-        self.run = run_eagerly(self._dispatch(request, caller), self._loop)
-
-    async def _dispatch(self, request: Request, caller: Caller | None) -> None:
-        self._server.outbox.put(self.answer, await self._server.site.dispatcher.dispatch(request, caller))
+        self._server.site.dispatcher.submit(request)
 
     def answer(self, reply: Reply) -> None:
         """Writes the reply to the current call, or reports it as undelivered if the client is gone. The next request is

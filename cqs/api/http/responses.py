@@ -1,14 +1,5 @@
-"""Serializes the API's replies as HTTP. All responses of one event-loop iteration are written together at its end.
+"""Serializes the API's replies as HTTP."""
 
-    turn   read a ─ answer ─┐  read b ─ answer ─┐  read c ─ answer ─┐
-                            └──────── put ──────┴───────────────────┴─► write a, b, c
-
-A client process with many connections is woken once for all of them. Waking a process costs the kernel more than the
-write itself: a third of a small call, measured. A single reply waits only for the end of its iteration.
-"""
-
-import asyncio
-from collections.abc import Callable
 from email.utils import formatdate
 from http import HTTPStatus
 from math import inf
@@ -56,30 +47,3 @@ class ReplyWriter:
 def announce(reply: Reply, option: bytes) -> Reply:
     """Returns the reply with a Connection field of this value."""
     return replace(reply, headers=[*reply.headers, (b"Connection", option)])
-
-
-REPLIES_MAX = 32
-"""Maximum number of replies written together: the first of them waits for the others."""
-
-
-class Outbox:
-    """Collects the replies of one iteration of the event loop, and writes them together. Belongs to one event loop.
-    Preserves the order."""
-
-    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
-        self._loop = loop
-        self._replies: list[tuple[Callable[[Reply], None], Reply]] = []
-
-    def put(self, write: Callable[[Reply], None], reply: Reply) -> None:
-        """Calls `write(reply)` soon."""
-        replies = self._replies
-        if not replies:
-            self._loop.call_soon(self._flush)
-        replies.append((write, reply))
-        if len(replies) >= REPLIES_MAX:
-            self._flush()
-
-    def _flush(self) -> None:
-        replies, self._replies = self._replies, []
-        for write, reply in replies:
-            write(reply)

@@ -23,9 +23,8 @@ from cqs.api.http.connection import Connection
 from cqs.api.http.connections import Connections
 from cqs.api.http.limits import DEFAULT_LIMITS, HttpLimits
 from cqs.api.http.memory_budget import MemoryBudget
-from cqs.api.http.responses import Outbox, ReplyWriter
+from cqs.api.http.responses import ReplyWriter
 from cqs.api.http.site import Site
-from cqs.api.pipeline import Pipeline
 from cqs.errors import CannotStart
 from cqs.util.imports import import_all
 
@@ -42,13 +41,12 @@ class HttpServer:
 
     def __init__(self, site: Site, *, limits: HttpLimits = DEFAULT_LIMITS, host: Host | None = None) -> None:
         """With `host`, the other server of a pair may forward requests to this one."""
-        self._use(site)
+        self.site = site
         self.limits = limits
         self.host = host
         self.connections = Connections(limits, lambda: self.site.dispatcher.admission.answers.waiting_count > 0)
         self.budget = MemoryBudget(limits.requests_bytes_max)
         self.writer = ReplyWriter()
-        self.outbox = Outbox(asyncio.get_running_loop())
         self.router: Router | None = None
         self.is_stopping = False
         self._sweeping: asyncio.Task[None] | None = None
@@ -56,9 +54,6 @@ class HttpServer:
         self._stop_s_max = 0.0
         self._loading: asyncio.Task[None] | None = None
         self._is_loading = asyncio.Event()
-
-    def _use(self, site: Site) -> None:
-        self.site, self.pipeline = site, Pipeline(site.dispatcher, asyncio.get_running_loop())
 
     def _list_clients(self) -> list[Connection]:
         return [one for one in self.connections if isinstance(one, Connection)]
@@ -136,11 +131,11 @@ class HttpServer:
         assert self.router is not None
         before = self.site
         async with self.router.serve_instead(site, stop_s_max):
-            self._use(site)
+            self.site = site
             try:
                 yield
             finally:
-                self._use(before)
+                self.site = before
 
     async def stop(self) -> None:
         """Stops accepting, answers what was accepted, closes; aborts connections still unread by then. Idempotent."""

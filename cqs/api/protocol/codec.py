@@ -1,5 +1,6 @@
 """The interface through which the dispatcher decodes requests and encodes replies, whatever the wire protocol."""
 
+import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Protocol
 
@@ -11,13 +12,19 @@ from cqs.shapes.shape import Shape
 REQUEST_ID = b"x-amzn-RequestId"
 TRUNCATED = (b"X-CQS-Truncated", b"true")
 """The header that marks a list as cut short, on routes that have no next page."""
+LARGE_FORM = 131_072
+"""Forms of this many bytes or more are decoded in a thread: a full message consisting only of escapes takes a
+second."""
 Undelivered = Callable[[], Awaitable[None]] | None
 
 
 class Codec(Protocol):
     """Reads requests and writes replies. Stateless."""
 
-    async def read(self, request: Request, head: Head) -> tuple[Operation, Shape]:
+    is_form: bool
+    """Whether it reads forms."""
+
+    def read(self, request: Request, head: Head) -> tuple[Operation, Shape]:
         """Returns the action and its input. Raises SqsError."""
 
     def find_action(self, request: Request, head: Head) -> str:
@@ -31,3 +38,10 @@ class Codec(Protocol):
 
     def write_error(self, entry: WireError, text: str, request_id: str) -> Reply:
         """Builds the reply to a failed call."""
+
+
+async def read_large(codec: Codec, request: Request, head: Head) -> tuple[Operation, Shape]:
+    """Reads a request of any size as `Codec.read` does, without holding up the event loop for long."""
+    if codec.is_form and len(request.body) >= LARGE_FORM:
+        return await asyncio.to_thread(codec.read, request, head)
+    return codec.read(request, head)

@@ -19,17 +19,17 @@ _PATH = "/statistics/queues"
 
 
 def is_for_statistics(request: Request) -> bool:
-    """Returns whether the request asks for ElasticMQ's statistics. A request that names an action is a call of the API,
-    as at any other path."""
-    if request.method != b"GET":
-        return False
+    """Returns whether a GET asks for ElasticMQ's statistics. A request that names an action is a call of the API, as at
+    any other path."""
     return f"{urls.parse_path(request.target)}/".startswith(f"{_PATH}/") and not find_word(request, b"Action=")
 
 
 class StatisticsCodec:
     """Reads the queue's name from the path, and writes ElasticMQ's JSON."""
 
-    async def read(self, request: Request, head: Head) -> tuple[Operation, Shape]:
+    is_form = False
+
+    def read(self, request: Request, head: Head) -> tuple[Operation, Shape]:
         name = _parse_name(request)
         return (DESCRIBE_QUEUE, DescribeQueueRequest(name=name)) if name else (COUNT_QUEUES, CountQueuesRequest())
 

@@ -37,17 +37,28 @@ class JsonCodec:
     """Reads requests and writes replies in AWS JSON 1.0, the protocol of current SDKs. `is_query_mode` means that the
     client set x-amzn-query-mode and understands statuses other than 400."""
 
+    is_form = False
+
     def __init__(self, *, is_query_mode: bool, by_target: Mapping[bytes, Operation] = BY_TARGET) -> None:
         self._is_query_mode = is_query_mode
         self._by_target = by_target
 
-    async def read(self, request: Request, head: Head) -> tuple[Operation, Shape]:
+    def read(self, request: Request, head: Head) -> tuple[Operation, Shape]:
         operation = self._by_target.get(head.get(b"x-amz-target", b""))
         if operation is None:
             if head.get(b"x-amz-target") in EXTENDED:
                 raise UnknownOperation().hinted("The server's setting strict switches off the actions that AWS lacks.")
             raise UnknownOperation
-        return operation, _read_input(operation, request) if request.given is None else request.given
+        try:
+            return operation, operation.decoder.decode(request.body or b"{}")
+        except (ValueError, RecursionError) as error:
+            path = urls.parse_path(request.target)
+            if str(_explain(error, operation)) != _NO_QUEUE_URL or not urls.names_queue(path):
+                raise _explain(error, operation) from error
+        try:
+            return operation, operation.decoder.decode(_with_queue_url(request.body or b"{}", path))
+        except (ValueError, RecursionError) as error:
+            raise _explain(error, operation) from error
 
     def find_action(self, request: Request, head: Head) -> str:
         operation = self._by_target.get(head.get(b"x-amz-target", b""))
@@ -70,17 +81,6 @@ class JsonCodec:
         return Reply(entry.status if is_own_status else 400, headers, body)
 
 
-def _read_input(operation: Operation, request: Request) -> Shape:
-    body = request.body or b"{}"
-    try:
-        return _decode(operation, body)
-    except MissingParameter as error:
-        path = urls.parse_path(request.target)
-        if str(error) != _NO_QUEUE_URL or not urls.names_queue(path):
-            raise
-    return _decode(operation, _with_queue_url(body, path))
-
-
 def _with_queue_url(body: bytes, path: str) -> bytes:
     """Adds the QueueUrl that the body omits, for a request to a queue's own URL."""
     members = msgspec.json.decode(body, type=dict[str, msgspec.Raw])
@@ -88,17 +88,11 @@ def _with_queue_url(body: bytes, path: str) -> bytes:
     return _encoder.encode(members)
 
 
-def _decode(operation: Operation, body: bytes) -> Shape:
-    """Decodes the body as the operation's input. Raises MissingParameter or SerializationError."""
-    try:
-        return operation.decoder.decode(body)
-    except msgspec.ValidationError as error:
-        raise _of_validation(str(error), operation.input) from error
-    except (ValueError, RecursionError) as error:
-        raise SerializationError("The request body is not valid JSON.") from error
-
-
-def _of_validation(text: str, shape: type[Shape]) -> MissingParameter | SerializationError:
+def _explain(error: Exception, operation: Operation) -> MissingParameter | SerializationError:
+    """Returns the client's error for one of msgspec's."""
+    if not isinstance(error, msgspec.ValidationError):
+        return SerializationError("The request body is not valid JSON.")
+    text, shape = str(error), operation.input
     missing = _MISSING.fullmatch(text)
     if missing is not None:
         return MissingParameter.named(_parameter(missing[2] or "", missing[1], shape))

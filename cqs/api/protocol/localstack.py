@@ -40,12 +40,14 @@ class QueryPeekCodec:
     """Reads a URL or a form as LocalStack's peek, and answers in XML or JSON. `is_json` means that the client accepts
     JSON. `is_strict` means that every request is refused, as PeekMessages is."""
 
+    is_form = True
+
     def __init__(self, *, is_json: bool, is_strict: bool) -> None:
         self._is_json = is_json
         self._is_strict = is_strict
 
-    async def read(self, request: Request, head: Head) -> tuple[Operation, Shape]:
-        parameters = await read_parameters(request, head)
+    def read(self, request: Request, head: Head) -> tuple[Operation, Shape]:
+        parameters = read_parameters(request, head)
         _check_action(parameters.get("Action", _ACTION), self._is_strict)
         url = parameters.get("QueueUrl") or urls.parse_path(request.target)
         return LIST_MESSAGES, _build_input(url, parameters)
@@ -85,9 +87,9 @@ class JsonPeekCodec(JsonCodec):
         super().__init__(is_query_mode=is_query_mode)
         self._is_strict = is_strict
 
-    async def read(self, request: Request, head: Head) -> tuple[Operation, Shape]:
+    def read(self, request: Request, head: Head) -> tuple[Operation, Shape]:
         _check_action(head.get(b"x-amz-target", b"").decode("latin-1").removeprefix(TARGET_PREFIX), self._is_strict)
-        _, given = await super().read(request, head)
+        _, given = super().read(request, head)
         assert isinstance(given, ReceiveMessageRequest)
         return LIST_MESSAGES, _build_input(given.queue_url, parse_form(request.target.partition(b"?")[2], b""))
 

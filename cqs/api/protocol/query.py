@@ -1,7 +1,6 @@
 """The Query protocol: a form as input, by POST or in the URL of a GET; XML as output, or JSON for clients that ask for
 it."""
 
-import asyncio
 import re
 
 from cqs.api import urls
@@ -17,9 +16,6 @@ _FORM = b"application/x-www-form-urlencoded"
 _ACTION = re.compile(rb"(?:^|&)Action=([A-Za-z]{1,80})(?:&|$)")
 _ACTION_WITHIN = 4_096
 """How many bytes of a form are searched for the action when the form is not parsed."""
-LARGE_FORM = 131_072
-"""Forms of this many bytes or more are decoded in a thread: a full message consisting only of escapes takes a
-second."""
 _NO_QUEUE = TABLE[QueueDoesNotExist]
 _UNKNOWN = TABLE[UnknownOperation]
 
@@ -28,24 +24,26 @@ class QueryCodec:
     """Reads SQS's forms, and writes replies in XML or JSON. `is_json` means that the client's Accept header starts with
     JSON."""
 
+    is_form = True
+
     def __init__(self, *, is_json: bool) -> None:
         self._content_type = query_json.CONTENT_TYPE if is_json else xml.CONTENT_TYPE
         self._encode = query_json.encode if is_json else xml.encode
         self._encode_error = query_json.encode_error if is_json else xml.encode_error
 
-    async def read(self, request: Request, head: Head) -> tuple[Operation, Shape]:
-        parameters = await read_parameters(request, head)
+    def read(self, request: Request, head: Head) -> tuple[Operation, Shape]:
+        parameters = read_parameters(request, head)
         action = parameters.get("Action")
         if not action:
             raise UnknownOperation
-        path = urls.parse_path(request.target)
+        path = "" if request.target == b"/" else urls.parse_path(request.target)
         operation = BY_NAME.get(action)
         if operation is None or (operation.action.resource != "queue" and urls.parse_queue_url(path) is not None):
             raise InvalidAction(action)
         version = form.unknown_version(parameters)
         if version is not None:
             raise NoSuchVersion(version)
-        if urls.names_queue(path):
+        if path and urls.names_queue(path):
             parameters.setdefault("QueueUrl", path)
         return operation, form.expand(operation.input, parameters)
 
@@ -75,10 +73,7 @@ def build_headers(request_id: str, content_type: bytes) -> Headers:
     return [(REQUEST_ID, request_id.encode()), (b"Content-Type", content_type)]
 
 
-async def read_parameters(request: Request, head: Head) -> form.Form:
-    """Returns the parameters of the URL and of a form body. A large form is parsed in a thread."""
+def read_parameters(request: Request, head: Head) -> form.Form:
+    """Returns the parameters of the URL and of a form body."""
     is_form = request.method == b"POST" and head.get(b"content-type", _FORM).lower().startswith(_FORM)
-    query, body = request.target.partition(b"?")[2], request.body if is_form else b""
-    if len(body) < LARGE_FORM:
-        return form.parse_form(query, body)
-    return await asyncio.to_thread(form.parse_form, query, body)
+    return form.parse_form(request.target.partition(b"?")[2], request.body if is_form else b"")

@@ -5,9 +5,10 @@ from functools import partial
 
 from msgspec.structs import replace
 
+from cqs.api.call import Verb
 from cqs.api.context import Context
 from cqs.api.errors import InvalidAction, NoSuchVersion, ValidationError, WireError
-from cqs.api.operations import BY_NAME, SNS_BY_NAME, Operation
+from cqs.api.operations import BY_NAME, SNS_BY_NAME, Act, Operation
 from cqs.api.peer_names import translate_sns_input
 from cqs.api.protocol import form, query_json, xml
 from cqs.api.protocol.codec import Undelivered
@@ -40,8 +41,8 @@ def find_word(request: Request, name: bytes) -> str:
     return ""
 
 
-async def _translate_and_act(operation: Operation, context: Context, given: Shape) -> Shape | None:
-    return await operation.act(context, translate_sns_input(context, given))
+async def _translate_and_act(act: Act, context: Context, given: Shape) -> Shape | None:
+    return await act(context, translate_sns_input(context, given))
 
 
 def _name_member(parameter: str, parameters: form.Form) -> str:
@@ -54,13 +55,16 @@ def _name_member(parameter: str, parameters: form.Form) -> str:
     return ".".join(part[:1].lower() + part[1:] for part in path.split("."))
 
 
-_OPERATIONS = {name: replace(one, act=partial(_translate_and_act, one)) for name, one in SNS_BY_NAME.items()}
+_OPERATIONS = {
+    name: one if isinstance(one.act, Verb) else replace(one, act=partial(_translate_and_act, one.act))
+    for name, one in SNS_BY_NAME.items()
+}
 
 
 class SnsCodec:
     """Reads SNS's forms, with SNS's texts for missing members, and writes XML or, with `is_json`, JSON."""
 
-    namespace = xml.SNS_NAMESPACE
+    namespace, is_form = xml.SNS_NAMESPACE, True
 
     def __init__(self, *, is_json: bool = False) -> None:
         self._content_type = query_json.CONTENT_TYPE if is_json else xml.CONTENT_TYPE
@@ -69,8 +73,8 @@ class SnsCodec:
             query_json.encode_sns_error if is_json else partial(xml.encode_error, namespace=self.namespace)
         )
 
-    async def read(self, request: Request, head: Head) -> tuple[Operation, Shape]:
-        parameters = await read_parameters(request, head)
+    def read(self, request: Request, head: Head) -> tuple[Operation, Shape]:
+        parameters = read_parameters(request, head)
         action = parameters.get("Action", "")
         if action not in SNS_BY_NAME:
             raise InvalidAction(action)

@@ -24,8 +24,8 @@ class StsCodec(SnsCodec):
 
     namespace = f"https://sts.amazonaws.com/doc/{VERSION}/"
 
-    async def read(self, request: Request, head: Head) -> tuple[Operation, Shape]:
-        parameters = await read_parameters(request, head)
+    def read(self, request: Request, head: Head) -> tuple[Operation, Shape]:
+        parameters = read_parameters(request, head)
         action = parameters.get("Action", "")
         if action != _ACTION:
             raise InvalidAction(action[:100], f"Of STS, this server has only {_ACTION}.")

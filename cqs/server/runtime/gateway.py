@@ -103,7 +103,7 @@ class Gateway:
         list_troubles = partial(standby.list_failing_work, find_failures(), self._election)
         self._operators = wiring.find_operators(config)
         site = Site(
-            wiring.build_dispatcher(engine, credentials, config, successor=self, is_standby=True),
+            wiring.build_dispatcher(engine, credentials, config, successor=self),
             why_not_ready=self.refuse,
             why_not_accepting=self.explain_not_accepting,
             troubles=list_troubles,

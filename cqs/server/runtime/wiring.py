@@ -330,7 +330,6 @@ def _build_tuning(config: Config, backend: Backend) -> Tuning:
         is_all_encrypted=config.security.is_encrypt_messages,
         is_in_memory=not backend.is_durable,
         is_retry_dedup_on=is_retry_dedup_on(config),
-        is_coalescing_on=config.monitoring.traces == "off",
         is_local=backend.is_local and not config.backends.redis,
         scaling=Periods(config.clustering.scale_out_after_ms, config.clustering.scale_in_after_ms),
         webhook_hosts=build_webhook_hosts(config),
@@ -382,7 +381,6 @@ def build_dispatcher(
     *,
     admission: Admission | None = None,
     successor: Successor | None = None,
-    is_standby: bool = False,
 ) -> Dispatcher:
     """Builds the dispatcher of API calls, with the configured authentication and limits. Clients sign by the real time,
     also where a test moves the engine's clock."""
@@ -418,10 +416,9 @@ def build_dispatcher(
         is_logging_requests=config.logging.log_level == "debug",
         is_strict=config.behaviour.is_strict,
         successor=successor,
-        is_standby=is_standby,
     )
-    engine.metrics.watch(CALLS_PIPELINED, lambda: dispatcher.pipelined_count)
-    engine.metrics.watch(PIPELINE_FAILURES, lambda: dispatcher.pipeline_failure_count)
+    engine.metrics.watch(CALLS_PIPELINED, lambda: dispatcher.executor.grouped_count)
+    engine.metrics.watch(PIPELINE_FAILURES, lambda: dispatcher.executor.failure_count)
     return dispatcher
 
 

@@ -8,8 +8,7 @@ from opentelemetry.trace.status import StatusCode
 
 from cqs.api.dispatch import Dispatcher
 from cqs.api.families import negotiate
-from cqs.api.request import Head, Reply, Request, index_headers
-from cqs.model.identity import Caller
+from cqs.api.request import Head, Request, await_reply, index_headers
 from cqs.server.tracing.links import FAMILY
 from cqs.server.tracing.origins import parse_traceparent, parse_xray
 
@@ -24,28 +23,27 @@ class TracedDispatcher(Dispatcher):
     def trace_by(self, tracer: Tracer) -> None:
         """Sets the tracer that makes the spans. Call once, before the first request."""
         self._tracer = tracer
-        self._record = self._record_call
+        self.replies.record, self.executor.is_traced = self._record_call, True
 
-    async def dispatch(self, request: Request, caller: Caller | None = None) -> Reply:
-        """Answers the request within a span. It runs in its own task: the current span is a context variable, and the
-        fast path may have no context."""
-        return await asyncio.ensure_future(self._traced(request, caller))
+    def submit(self, request: Request) -> None:
+        """Serves the request within a span. That needs a task, since the current span is a context variable."""
+        request.client.run = asyncio.ensure_future(self._serve(request))
 
-    async def _traced(self, request: Request, caller: Caller | None) -> Reply:
+    async def _serve(self, request: Request) -> None:
         head = index_headers(request.headers) if request.head is None else request.head
         parent = find_parent(head)
         family, _ = negotiate(request, head, self._is_strict)
         FAMILY.set(family)
         with self._tracer.start_as_current_span(family.signing_name, parent, SpanKind.SERVER) as span:
-            reply = await super().dispatch(request, caller)
+            reply = await await_reply(super().submit, request)
             if span.is_recording():
                 span.set_attribute("http.response.status_code", reply.status)
                 if reply.status >= SERVER_ERROR_MIN:
                     span.set_status(StatusCode.ERROR)
-            return reply
+        request.client.answer(reply)
 
-    def _record_call(self, action: str, code: str, took_ns: int) -> None:
-        self.engine.metrics.calls.record(action, code, took_ns)
+    def _record_call(self, action: str, code: str, took_ns: int, count: int) -> None:
+        self.engine.metrics.calls.record(action, code, took_ns, count)
         span = get_current_span()
         if span.is_recording():
             span.update_name(f"{FAMILY.get().signing_name} {action or 'unreadable'}")

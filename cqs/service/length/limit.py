@@ -1,10 +1,19 @@
 """Decides how many new messages a queue with a length limit takes.
 
-Each call counts the queue in the cache, which all nodes share. Nothing is reserved, so concurrent sends may all get
-the last place. While the cache can't count a shard, the store is counted now and then, and the nodes share the room
-that was left:
+Each group of sends counts the queue in the cache, which all nodes share, and reserves its places until its messages are
+there. So the limit is exact on one server. A node does not know what others have reserved, so sends through different
+nodes may all get the last places.
 
-    the cache has counted every shard ──► room = limit - count
+    send A                          send B                      if B counted only the cache
+    ──────                          ──────                      ───────────────────────────
+    counts 19 of 20, reserves 1
+    appends                         counts 19, and A's place    takes the last place too
+    puts, and ends                  waits for that end
+                                    counts 20: refused          (had A failed, B would get the place)
+
+While the cache can't count a shard, the store is counted now and then, and the nodes share the room that was left:
+
+    the cache has counted every shard ──► room = limit - count - reserved
     it is down, filling or outdated ────► room = limit - last count - nodes * what this node has admitted since
     and there is no recent count ───────► the send waits for one, and must be repeated if that takes too long
 
@@ -12,7 +21,7 @@ Dead letters, archived messages and the copies of a publish do not ask, since no
 """
 
 import asyncio
-from contextlib import suppress
+from contextlib import AbstractContextManager, nullcontext, suppress
 
 import structlog
 
@@ -33,33 +42,43 @@ TRUSTED_S = 60.0
 """For how long after the next count was due sends may go by the last one. Other nodes may have filled the queue."""
 REST_S_MIN, REST_PER_SCAN = 1.0, 10
 """After a count in the store, the next one waits REST_PER_SCAN times as long as it took, and at least REST_S_MIN."""
+COUNTS_MAX = 4
+"""How often a send counts the cache, if only reserved places keep it from fitting."""
 LOG_S = 60
 _WORK = Work("length limit", "Queues may be taken for fuller or emptier than they are.")
 _log = structlog.get_logger("cqs.flow")
 
 
-async def admit(engine: Engine, queue: Queue, wanted: int) -> int:
-    """Returns how many of `wanted` new messages the queue takes. The caller stores these, and calls `refuse` for the
-    others. Raises StoreBehind if the queue has not been counted yet, which a repeated call may find otherwise."""
-    if queue.flow is None or (messages_max := queue.flow.messages_max) is None:
-        return wanted
-    tally, nodes = engine.tallies[queue], len(engine.cluster.membership.nodes)
-    key = "length", queue.storage_id, queue.version
-    (held, uncounted), _ = await engine.coalescer.call(key, [queue], lambda _: _count_cached(engine, queue))
-    if uncounted:
-        await _count_stored(engine, queue, tally, held, uncounted, messages_max, wanted)
-    else:
-        tally.record(held, 0, engine.clock.monotonic_s())
+async def admit(engine: Engine, queue: Queue, wanted: int) -> AbstractContextManager[int]:
+    """Reserves places for up to `wanted` new messages. Enter the result at once: it gives the number of places, and
+    keeps them while the caller stores that many messages. The caller calls `refuse` for the others. Raises StoreBehind
+    if the queue has not been counted yet, which a repeated call may find otherwise."""
+    if not wanted or queue.flow is None or (messages_max := queue.flow.messages_max) is None:
+        return nullcontext(wanted)
+    tally, nodes = engine.tallies(queue.storage_id), len(engine.cluster.membership.nodes)
+    for counts_left in reversed(range(COUNTS_MAX)):
+        released = tally.released
+        held, uncounted = await _count_cached(engine, queue)
+        if uncounted:
+            await _count_stored(engine, queue, tally, held, uncounted, messages_max, wanted)
+            break
+        unsure = tally.reserved - released  # The count may or may not have these messages.
+        tally.record(held + unsure, 0, engine.clock.monotonic_s())
         tally.is_cached = True
-    granted = min(wanted, tally.compute_room(messages_max, nodes))
-    tally.admitted += granted
-    return granted
+        if not (counts_left and unsure and held < messages_max < held + unsure + wanted):
+            break
+        await tally.wait_for_releases()
+    return tally.reserve(min(wanted, tally.compute_room(messages_max, nodes)))
 
 
 def refuse(engine: Engine, queue: Queue, count: int) -> QueueFull:
     """Counts and logs that the queue has refused this many messages, and returns the error for them."""
     assert queue.flow is not None and queue.flow.messages_max is not None
-    stats, tally, now_s = engine.metrics.queues.meet(queue), engine.tallies[queue], engine.clock.monotonic_s()
+    stats, tally, now_s = (
+        engine.metrics.queues.meet(queue),
+        engine.tallies(queue.storage_id),
+        engine.clock.monotonic_s(),
+    )
     stats.refused, stats.refused_ms = stats.refused + count, engine.clock.now_ms()
     if now_s - tally.logged_s >= LOG_S:
         tally.logged_s = now_s
@@ -112,7 +131,8 @@ async def _count_stored(
 async def _scan(engine: Engine, queue: Queue, tally: Tally, held: int, shards: list[Queue], messages_max: int) -> None:
     """Counts these shards in the store, up to the limit, and enters them into the tally with the `held` messages of the
     other shards. It gives up if the store fails, or once the cache has counted the queue again."""
-    admitted, oldest_ms = tally.admitted, engine.clock.now_ms() - queue.settings.retention_ms
+    admitted = tally.admitted - (tally.reserved - tally.released)  # The scan may miss the sends that are under way.
+    oldest_ms = engine.clock.now_ms() - queue.settings.retention_ms
     await counts.fill(engine, [queue], waits_ms=())
     with suppress(StoreUnavailable):
         for shard in shards:

@@ -21,12 +21,11 @@ type _Identities = list[Hashable | None]
 """For each message, a value that it shares only with its duplicates in the same call; None if the queue has it."""
 
 
-async def find_refusals(engine: Engine, queue: Queue, inputs: Sequence[MessageInput]) -> list[QueueFull | None]:
-    """Returns the error for each checked message that does not fit, and None for the others. Stores nothing. Raises as
-    `cqs.service.send.send`."""
-    room = await limit.admit(engine, queue, len(inputs))
-    if room == len(inputs):
-        return [None] * room
+async def find_refusals(
+    engine: Engine, queue: Queue, inputs: Sequence[MessageInput], room: int
+) -> Sequence[QueueFull | None]:
+    """Returns the error for each checked message that does not fit if `room` new ones do, and None for the others.
+    Stores nothing. Raises as `cqs.service.send.send`."""
     identities = await _identify(engine, queue, inputs)
     new = dict.fromkeys(one for one in identities if one is not None)
     refused = set(islice(new, room, None))

@@ -1,15 +1,13 @@
-"""Holds what a node remembers of the lengths of limited queues, for the times when the cache can't count them."""
+"""Holds what a node remembers of the lengths of limited queues: the places that sends have reserved, and the last
+count, for the times when the cache can't count."""
 
 import asyncio
 import math
-from dataclasses import dataclass
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from functools import lru_cache
 
-from cachetools import TTLCache
-
-from cqs.model.queue import Queue
-from cqs.util.clock import Clock
-
-_QUEUES_MAX, _KEPT_S = 100_000, 600
+_QUEUES_MAX = 100_000
 
 
 @dataclass(slots=True)
@@ -28,6 +26,10 @@ class Tally:
     began_s: float = -math.inf
     rests_until_s: float = -math.inf
     logged_s: float = -math.inf
+    reserved: int = 0
+    released: int = 0
+    """How many places sends have ever reserved, and how many of these they have released."""
+    _on_release: asyncio.Event = field(default_factory=asyncio.Event)
 
     def compute_room(self, messages_max: int, nodes: int) -> int:
         """Returns how many more messages fit, if every node has admitted as many as this one."""
@@ -41,13 +43,35 @@ class Tally:
         """Enters a count that has ended, with the admitted messages that it may have missed."""
         self.counted, self.admitted, self.counted_s, self.is_whole = counted, admitted, now_s, is_whole
 
+    def reserve(self, count: int) -> _Places:
+        """Admits this many messages, whose places stay reserved until the result is left."""
+        self.admitted, self.reserved = self.admitted + count, self.reserved + count
+        return _Places(self, count)
 
-class Tallies:
-    """Keeps a tally for each limited queue that has had a send lately. A purge begins a new one."""
+    def release(self, count: int) -> None:
+        self.released += count
+        self._on_release.set()
 
-    def __init__(self, clock: Clock) -> None:
-        self._tallies: TTLCache[int, Tally] = TTLCache(_QUEUES_MAX, _KEPT_S, clock.monotonic_s)
+    async def wait_for_releases(self) -> None:
+        """Returns when as many places have been released as are reserved now."""
+        reserved = self.reserved
+        while self.released < reserved:
+            self._on_release.clear()
+            await self._on_release.wait()
 
-    def __getitem__(self, queue: Queue) -> Tally:
-        tally = self._tallies[queue.storage_id] = self._tallies.get(queue.storage_id) or Tally()
-        return tally
+
+@dataclass(slots=True)
+class _Places:
+    tally: Tally
+    count: int
+
+    def __enter__(self) -> int:
+        return self.count
+
+    def __exit__(self, *_: object) -> None:
+        self.tally.release(self.count)
+
+
+def keep_tallies() -> Callable[[int], Tally]:
+    """Returns a function from the storage id of a limited queue to its tally. A purge begins a new one."""
+    return lru_cache(_QUEUES_MAX)(lambda _: Tally())

@@ -81,8 +81,8 @@ class Walk:
             batches, revived = await self._plan(engine, shard, task, messages, taken, hidden)
             if not _is_cancelling(engine, task):
                 for target, moves in batches:
-                    room = await limit.admit(engine, target, len(moves))
-                    arrived = await transfer.move(shard, target, moves[:room])
+                    with await limit.admit(engine, target, len(moves)) as room:
+                        arrived = await transfer.move(shard, target, moves[:room])
                     self.moved += len(arrived)
                     engine.moves.count(task.handle, len(arrived), sum(one.address in revived for one in arrived))
                     for move in moves[:room]:

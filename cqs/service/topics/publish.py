@@ -32,11 +32,9 @@ from cqs.service.topics.fan_out import FanOut
 from cqs.service.topics.recipient import Recipient
 from cqs.service.topics.registry import CompiledTopic
 from cqs.store.interface import Claim, Wanted
-from cqs.util import steps
-from cqs.util.aio import gather_all, run_eagerly
+from cqs.util.aio import run_eagerly
 
-HOLD_S_MAX = 1.0
-"""How long a call whose filters are costly may delay the answers to the cheap calls of its group."""
+type Result = list[Published] | Exception
 
 
 class Origin(NamedTuple):
@@ -58,8 +56,10 @@ class _Call(msgspec.Struct, eq=False):
     published: list[Published] = []
     errors: list[Exception] = []
 
-    def choose_error(self) -> Exception:
-        """Returns the error with which the call fails. Overloaded promises that nothing was stored."""
+    def conclude(self) -> Result:
+        """Returns the call's results, or the error with which it fails. Overloaded promises that nothing was stored."""
+        if not self.errors:
+            return self.published
         first = self.errors[0]
         if not isinstance(first, StoreBehind):
             return first
@@ -75,6 +75,7 @@ async def publish(
 ) -> list[Published]:
     """Serves one call as `publish_all` does, and raises its error."""
     (result,) = await publish_all(engine, compiled, [(notifications, origin)])
+    result = await result if isinstance(result, asyncio.Task) else result
     if isinstance(result, Exception):
         raise result
     return result
@@ -82,9 +83,10 @@ async def publish(
 
 async def publish_all(
     engine: Engine, compiled: CompiledTopic, publishes: Sequence[tuple[Sequence[Notification], Origin]]
-) -> Sequence[list[Published] | Exception]:
+) -> Sequence[Result | asyncio.Task[Result]]:
     """Checks the messages of calls that have one mode, stores a copy for each matching subscription, and returns the
-    results or the error of each call. An SDK's retry and a call to a FIFO topic must be alone in their group.
+    results or the error of each call. An SDK's retry and a call to a FIFO topic must be alone in their group. A call
+    whose filters are costly holds up no others: it goes on in a task, which is returned in place of its result.
 
     Nothing of a call was delivered after an error of `notification_rules.check_all`, InvalidParameter for too many
     bytes of copies, or Overloaded. After ServiceUnavailable, StoreUnavailable or OutcomeUnknown some queues may have a
@@ -95,8 +97,9 @@ async def publish_all(
     with retries.mark_attempts(engine, keys) as earlier:
         if earlier and calls[0].is_retry:
             await earlier.wait()
-        await (_filter_and_serve if compiled.matcher.everyone is None else _serve)(engine, compiled, calls)
-    return [call.choose_error() if call.errors else call.published for call in calls]
+        later = {} if compiled.matcher.everyone is not None else _match_all(engine, compiled, calls)
+        await _serve(engine, compiled, [call for call in calls if call not in later])
+    return [later.get(call) or call.conclude() for call in calls]
 
 
 def _prepare(compiled: CompiledTopic, notifications: Sequence[Notification], origin: Origin) -> _Call:
@@ -112,23 +115,18 @@ def _prepare(compiled: CompiledTopic, notifications: Sequence[Notification], ori
     return call
 
 
-async def _filter_and_serve(engine: Engine, compiled: CompiledTopic, calls: Sequence[_Call]) -> None:
-    """Serves the calls that are matched at once, and each costly one when it is matched. A group is answered as a
-    whole, so a costly call among others has a time limit. An SDK's retry of it comes alone, and has none."""
+def _match_all(engine: Engine, compiled: CompiledTopic, calls: Sequence[_Call]) -> dict[_Call, asyncio.Task[Result]]:
+    """Finds the recipients of the calls that are matched at once. Returns a task that serves each of the others."""
     loop = asyncio.get_running_loop()
+
+    async def serve_later(call: _Call, matching: Awaitable[None]) -> Result:
+        with retries.mark_attempts(engine, [call.origin.invocation.key] if call.origin.invocation else []):
+            await matching
+            await _serve(engine, compiled, [call])
+        return call.conclude()
+
     tasks = {call: run_eagerly(_match(engine, compiled, call), loop) for call in calls}
-    cheap = [call for call in calls if tasks[call].done()]
-    limit_s = HOLD_S_MAX if cheap else steps.WAIT_S_MAX if len(calls) > 1 else None
-
-    async def serve_later(call: _Call) -> None:
-        try:
-            await asyncio.wait_for(tasks[call], limit_s)
-        except TimeoutError:
-            call.errors.append(Overloaded())
-        await _serve(engine, compiled, [call])
-
-    serving, costly = _serve(engine, compiled, cheap), [serve_later(call) for call in calls if not tasks[call].done()]
-    await (gather_all(serving, *costly) if costly else serving)
+    return {call: run_eagerly(serve_later(call, task), loop) for call, task in tasks.items() if not task.done()}
 
 
 async def _match(engine: Engine, compiled: CompiledTopic, call: _Call) -> None:

@@ -472,12 +472,13 @@ CALLS_SHED = _declare(
 CALLS_PIPELINED = _declare(
     "cqs_calls_pipelined_total",
     Kind.COUNTER,
-    "Small sends, receives and deletes that arrived together and were served as one batch.",
+    "Successful sends, receives, deletes, changes of visibility and publishes. Those that arrive together are served "
+    "as one group.",
 )
 PIPELINE_FAILURES = _declare(
     "cqs_pipeline_failures_total",
     Kind.COUNTER,
-    "Unexpected errors in a batch of pipelined calls, which were then served one by one. The value should be 0.",
+    "Unexpected errors that failed a group of calls. The value should be 0.",
 )
 UNREAD_BYTES = _declare("cqs_unread_answer_bytes", Kind.GAUGE, "Bytes of responses that clients have not read yet.")
 CUT_OFF = _declare(

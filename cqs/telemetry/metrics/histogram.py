@@ -105,12 +105,11 @@ class MessageTimes(Histogram):
     """Counts the milliseconds between two events in the lives of messages, and keeps the longest. Two clocks can yield
     a negative time, which counts as 0: Prometheus would take a falling sum for a restart."""
 
-    __slots__ = ("_longest_ms", "record")
+    __slots__ = ("_longest_ms",)
 
     def __init__(self) -> None:
         super().__init__(MESSAGE_TIME_BOUNDS, 1_000)
         self._longest_ms = 0
-        self.record = self.observe
 
     def take_longest_s(self) -> float:
         """Returns the longest time since the last call, or 0 if there was none."""

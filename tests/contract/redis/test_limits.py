@@ -15,7 +15,7 @@ shards = pytest.mark.parametrize("shards", ["1", "3"])
 @pytest.fixture
 async def nodes(own, monkeypatch):
     """Two nodes whose long polls never poll unasked."""
-    monkeypatch.setattr("cqs.service.receive.POLL_S", 3_600)
+    monkeypatch.setattr("cqs.service.wait.POLL_S", 3_600)
     async with Town(own, clock=SystemClock()).running(2) as running:
         yield running
 

@@ -1,19 +1,15 @@
 """A Deny in the policy of a queue or topic holds wherever keys are checked, and an administrator can repair it."""
 
-import asyncio
 
-import msgspec
 import pytest
 
 from cqs.api.auth.authenticator import Proxies
-from cqs.api.pipeline import Pipeline
-from cqs.api.request import index_headers
 from cqs.auth.topics import SERVICE, may_deliver
 from cqs.model.action_table import SNS, SQS
 from cqs.model.identity import Mode
 from cqs.model.topic import TopicName
 from cqs.service.engine import Tuning
-from tests.protocol.pipeline_site import Connection, list_codes
+from tests.protocol.executor_site import list_codes, submit
 from tests.support.waiting import yield_until
 from tests.unit.api.restricted_shop import ARN, RECEIVE, SEND, TOPIC, Shop, allow, both_modes, deny, write
 from tests.unit.api.signed_world import DEAD_ARN, URL, make_signed_world, members, request_of, said
@@ -106,18 +102,13 @@ async def test_a_move_task_returns_nothing_to_a_former_source_that_denies_its_st
     assert [one.allowed_arns for one in await shop.world.bench.store.move_tasks()] == [{ARN}]
 
 
-async def make_pipeline():
-    """Returns a signed world, and a function that offers Alice's call from an address to its pipeline."""
+async def make_site():
+    """Returns a signed world, and a function that submits Alice's call from an address."""
     world = await make_signed_world(Mode.SIGNED, Tuning(is_local=True))
     await world.bench.activate(world.bench.engine.registry.of_arn(ARN))
-    pipeline = Pipeline(world.dispatcher, asyncio.get_running_loop())
 
     def offer(peer, action, **given):
-        request = request_of(world.signed("alice", action, QueueUrl=URL, **given), peer)
-        request = msgspec.structs.replace(request, head=index_headers(request.headers))
-        connection = Connection(world.dispatcher)
-        assert pipeline.offer(connection, request, request.head)
-        return connection
+        return submit(world.dispatcher, request_of(world.signed("alice", action, QueueUrl=URL, **given), peer))
 
     return world, offer
 
@@ -127,18 +118,17 @@ async def deny_here(world, action):
     members(await world.call("alice", "SetQueueAttributes", QueueUrl=URL, Attributes=policy))
 
 
-async def test_the_pipeline_tells_apart_the_addresses_of_one_key():
-    world, offer = await make_pipeline()
+async def test_a_group_tells_apart_the_addresses_of_one_key():
+    world, offer = await make_site()
     await deny_here(world, SEND)
 
     assert await list_codes([offer("192.0.2.1", "SendMessage", MessageBody="x") for _ in range(2)]) == ["", ""]
-    assert world.dispatcher.pipelined_count == 2
     mixed = [offer(peer, "SendMessage", MessageBody="x") for peer in ("192.0.2.1", "127.0.0.1")]
     assert await list_codes(mixed) == ["", "AccessDenied"]
 
 
 async def test_a_new_deny_ends_a_receive_that_waits():
-    world, offer = await make_pipeline()
+    world, offer = await make_site()
     waiting = offer("127.0.0.1", "ReceiveMessage", WaitTimeSeconds=20)
     await yield_until(lambda: len(world.bench.engine.waiters) == 1)
 
@@ -149,7 +139,7 @@ async def test_a_new_deny_ends_a_receive_that_waits():
 
 
 async def test_a_call_on_a_queue_without_a_policy_reads_no_circumstances(monkeypatch):
-    world, offer = await make_pipeline()
+    world, offer = await make_site()
     monkeypatch.delattr(Proxies, "read_circumstances")
 
     assert await list_codes([offer("127.0.0.1", "SendMessage", MessageBody="x")]) == [""]

@@ -1,6 +1,9 @@
 """The waiters of a node, without a cache."""
 
+import asyncio
+
 from cqs.cache.long_poll import Waiters
+from tests.support.waiting import eventually
 
 
 async def test_waiters_that_must_poll_share_one_timer_at_the_earliest_time_that_one_asks_for():
@@ -9,10 +12,11 @@ async def test_waiters_that_must_poll_share_one_timer_at_the_earliest_time_that_
     for pause_s in (600, 0.001, 0.002, 600):
         waiters.wake_within(1, pause_s)
 
-    assert await first.wait(60)
-    assert not await second.wait(0.01)
+    await eventually(lambda: first.is_woken)
+    await asyncio.sleep(0.01)
+    assert not second.is_woken
     waiters.wake_within(1, 0.001)
-    assert await second.wait(60)
+    await eventually(lambda: second.is_woken)
 
 
 def test_a_look_that_takes_messages_prolongs_only_what_is_known():

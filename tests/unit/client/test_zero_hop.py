@@ -46,7 +46,6 @@ class Listener(Dispatcher):
         super().__init__(bench.engine, OpenAccess(), ids, origins=Origins(), base_urls=BaseUrls(public_url))
         self.bench, self.calls, self.heads, self.answers = bench, Counter(), [], {}
         self.running = AsyncExitStack()
-        self.is_pipelined = False  # Or it would not see every call.
 
     async def listen(self):
         world = ApiHarness(self.bench, self, None, None)
@@ -57,11 +56,14 @@ class Listener(Dispatcher):
         membership = self.bench.engine.cluster.membership
         membership.me = msgspec.structs.replace(membership.me, url=url, is_open=True)
 
-    async def dispatch(self, request, caller=None):
+    def submit(self, request):
         self.heads.append(request.head or index_headers(request.headers))
         action = self.heads[-1][b"x-amz-target"].decode().partition(".")[2]
         self.calls[action] += 1
-        return self.answers.get(action) or await super().dispatch(request, caller)
+        if action in self.answers:
+            request.client.answer(self.answers[action])
+        else:
+            super().submit(request)
 
 
 class Site:

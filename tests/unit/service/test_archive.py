@@ -18,7 +18,7 @@ from cqs.model.message import Attribute
 from cqs.model.queue import QueueName
 from cqs.server.runtime.declared_queues import declare
 from cqs.service import archive_rules, by_id, queues, tags
-from cqs.service.delete import delete, delete_all, delete_batch, find_part
+from cqs.service.delete import delete, delete_all, delete_batch
 from cqs.service.pools import leases
 from cqs.service.receive import ReceiveRequest, receive
 from cqs.service.send import MessageInput, send_batch
@@ -147,7 +147,7 @@ async def test_a_failed_move_deletes_nothing_and_spares_the_other_queues_of_its_
     bench = await make_bench()
     orders, kept = await make_pair(bench)
     plain = await bench.create("plain")
-    parts = [find_part(bench.engine, queue, await hold(bench, queue, "one")) for queue in (orders, plain)]
+    parts = [(queue, await hold(bench, queue, "one")) for queue in (orders, plain)]
     bench.store.fail("move", error := StoreUnavailable("disk full"))
 
     assert await delete_all(bench.engine, parts) == [error, [None]]

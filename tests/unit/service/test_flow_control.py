@@ -27,7 +27,7 @@ async def test_rate_spaces_the_deliveries_of_the_whole_queue(name):
 
 @kinds
 async def test_long_poll_gets_its_message_at_the_next_slot(name, monkeypatch):
-    monkeypatch.setattr("cqs.service.receive.POLL_S", 3_600)
+    monkeypatch.setattr("cqs.service.wait.POLL_S", 3_600)
     bench, queue = await create(name, {"cqs:rate": "20"})
     assert len(await take_all(bench, queue)) == 1
     poll = await wait_on(bench, queue)
@@ -38,7 +38,7 @@ async def test_long_poll_gets_its_message_at_the_next_slot(name, monkeypatch):
 
 
 async def test_long_poll_gets_a_tenants_message_at_its_next_slot(monkeypatch):
-    monkeypatch.setattr("cqs.service.receive.POLL_S", 3_600)
+    monkeypatch.setattr("cqs.service.wait.POLL_S", 3_600)
     bench, queue = await create("pool", {"cqs:tenant-rate": "20"}, 0)
     await bench.send(queue, "a", "b", "c", group="acme")
     assert await bench.bodies(queue) == ["a"]
@@ -119,7 +119,7 @@ async def test_changed_rate_applies_at_once():
 
 @kinds
 async def test_concurrency_gives_no_error_and_a_delete_wakes_a_long_poll(name, monkeypatch):
-    monkeypatch.setattr("cqs.service.receive.POLL_S", 3_600)
+    monkeypatch.setattr("cqs.service.wait.POLL_S", 3_600)
     bench, queue = await create(name, {"cqs:concurrency": "2"})
     first, _ = await take_all(bench, queue)
     poll = await wait_on(bench, queue)

@@ -146,21 +146,19 @@ async def test_a_missing_signature_fails_only_the_calls_that_need_one(bench):
     assert await take_bodies(bench, raw) == ["plain"]
 
 
-@pytest.mark.parametrize("is_stuck", [False, True])
-async def test_a_costly_call_is_served_later_or_refused_without_effect(bench, monkeypatch, is_stuck):
+async def test_a_costly_call_holds_up_no_other_and_is_served_later(bench, monkeypatch):
     topic, released, read_body = await create_topic(bench), threading.Event(), documents.read_body
     queue, costly = await listen(bench, topic, "a", **only("a")), say("a") + " " * 20_000
 
     def read_slowly(body):
-        assert not (is_stuck and body == costly) or released.wait(20)
+        assert body != costly or released.wait(20)
         return read_body(body)
 
     monkeypatch.setattr(documents, "read_body", read_slowly)
-    monkeypatch.setattr(publishing, "HOLD_S_MAX", 0.01 if is_stuck else 60)
     try:
-        result, _ = await publish_all(bench, topic, [costly], [say("a")])
+        later, cheap = await publish_all(bench, topic, [costly], [say("a")])
+        assert len(cheap) == 1 and await take_bodies(bench, queue) == [say("a")]
     finally:
         released.set()
 
-    assert isinstance(result, Overloaded if is_stuck else list)
-    assert sorted(await take_bodies(bench, queue)) == [say("a"), *([] if is_stuck else [costly])]
+    assert len(await later) == 1 and await take_bodies(bench, queue) == [costly]

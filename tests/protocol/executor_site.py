@@ -1,16 +1,14 @@
-"""A pipeline with queues in use, and connections that keep its replies."""
+"""A dispatcher with queues in use, and connections that keep its replies."""
 
-import asyncio
 import json
 import random
 
 import msgspec
 
-from cqs.api import pipeline
 from cqs.api.auth.access import OpenAccess
 from cqs.api.auth.cors import Origins
 from cqs.api.dispatch import Dispatcher
-from cqs.api.request import RequestIds, index_headers
+from cqs.api.request import RequestIds
 from cqs.api.urls import BaseUrls
 from tests.protocol.world import BASE, code_of, headers_of, json_request, make_world
 from tests.support.engine import spy_on_commits
@@ -18,17 +16,29 @@ from tests.support.waiting import yield_until
 
 
 class Connection:
-    def __init__(self, dispatcher):
-        self.dispatcher = dispatcher
-        self.run = self.reply = self.task = None
+    is_forwarded = False
+
+    def __init__(self):
+        self.run = self.reply = self.gone = None
+        self.is_there = True
 
     def answer(self, reply):
         assert self.reply is None
         self.reply = reply
 
-    def dispatch(self, request, caller=None):
-        self.task = asyncio.ensure_future(self.dispatcher.dispatch(request, caller))
-        self.task.add_done_callback(lambda task: self.answer(task.result()))
+    def is_client_there(self):
+        return self.is_there
+
+    def when_gone(self, call):
+        self.gone = call
+
+    def hold(self, permit):
+        permit.resize(0)
+
+    def close(self):
+        self.is_there = False
+        if self.gone:
+            self.gone()
 
     @property
     def output(self):
@@ -43,8 +53,14 @@ class Connection:
         return code_of(headers_of(self.reply), self.reply.body)
 
 
+def submit(dispatcher, request):
+    connection = Connection()
+    dispatcher.submit(msgspec.structs.replace(request, client=connection))
+    return connection
+
+
 class Site:
-    """Ten queues that are in use, and a pipeline."""
+    """Ten queues that are in use, and a dispatcher."""
 
     async def open(self, access=None, **parts):
         self.bench = bench = (await make_world(waits=True)).bench
@@ -58,16 +74,11 @@ class Site:
         self.dispatcher = Dispatcher(
             bench.engine, access or OpenAccess(), ids, origins=Origins(), base_urls=BaseUrls(), **parts
         )
-        self.pipeline = pipeline.Pipeline(self.dispatcher, asyncio.get_running_loop())
         return self
 
     def offer(self, action, name, *headers, **members):
-        request = json_request(action, json.dumps({"QueueUrl": f"{BASE}/{name}", **members}).encode(), *headers)
-        request = msgspec.structs.replace(request, head=index_headers(request.headers), headers=[])
-        connection = Connection(self.dispatcher)
-        if not self.pipeline.offer(connection, request, request.head):
-            connection.dispatch(request)
-        return connection
+        body = json.dumps({"QueueUrl": f"{BASE}/{name}", **members}).encode()
+        return submit(self.dispatcher, json_request(action, body, *headers))
 
     def send(self, name, body="x", *headers, **members):
         return self.offer("SendMessage", name, *headers, MessageBody=body, **members)

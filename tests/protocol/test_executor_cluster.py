@@ -1,4 +1,4 @@
-"""In a cluster the pipeline joins the calls of a queue, and each queue waits and fails by itself."""
+"""In a cluster the executor joins the calls of a queue, and each queue waits and fails by itself."""
 
 import asyncio
 from unittest import mock
@@ -7,10 +7,10 @@ import pytest
 
 from cqs.errors import StoreBehind, StoreUnavailable
 from cqs.store.interface import Wanted
-from tests.protocol.pipeline_site import Site, list_codes
+from tests.protocol.executor_site import Site, list_codes
 from tests.protocol.world import headers_of
 from tests.support.cluster import two_nodes
-from tests.support.waiting import yield_a_while, yield_until
+from tests.support.waiting import yield_until
 
 
 async def prepare_calls(site, node, queue):
@@ -49,7 +49,6 @@ async def test_a_queue_that_hangs_or_fails_affects_no_other(step):
         assert sum(one.reply is None for one in stuck) == 2
         resumed.set()
         assert list(filter(None, await list_codes(stuck))) == ["ServiceUnavailable"] * 2 * (part == "store")
-    assert not any(one.task for one in (*stuck, *others))
     admission = site.dispatcher.admission
     assert (admission.calls.free, admission.answers.free) == (admission.calls.capacity, admission.answers.capacity)
 
@@ -63,7 +62,7 @@ async def test_a_client_that_asks_is_told_the_version_of_the_view():
     await list_codes([*calls, dispatched, silent])
 
     assert {headers_of(one.reply)["x-cqs-view"] for one in calls} == {headers_of(dispatched.reply)["x-cqs-view"]}
-    assert "x-cqs-view" not in headers_of(silent.reply) and not any(one.task for one in calls)
+    assert "x-cqs-view" not in headers_of(silent.reply)
 
 
 async def test_without_the_cache_each_receive_takes_from_the_store_by_itself():
@@ -75,7 +74,7 @@ async def test_without_the_cache_each_receive_takes_from_the_store_by_itself():
 
     await list_codes(receives)
 
-    assert sorted(one.bodies for one in receives) == [["a"], ["b"]] and all(one.task for one in receives)
+    assert sorted(one.bodies for one in receives) == [["a"], ["b"]]
 
 
 async def test_a_lone_receive_asks_the_cache_of_an_empty_queue_once():
@@ -142,30 +141,3 @@ async def test_sends_and_deletes_that_the_store_refuses_are_throttled_without_ef
 
     assert codes[refused] == list(filter(None, codes)) == ["RequestThrottled"] * 2
     assert "".join(one.body for one in await node.stored(queue)) == {"append": "cd", "delete": "abcdxx"}[step]
-
-
-@pytest.mark.parametrize("is_cancelled", [False, True])
-async def test_sends_behind_a_write_share_the_next_and_hold_up_no_other_queue(is_cancelled, monkeypatch):
-    _, node, _, queue = await two_nodes()
-    site, other, may_end, append = Site().serve(node), await node.create("other"), asyncio.Event(), node.store.append
-    monkeypatch.setattr("cqs.api.pipeline.JOIN_S_MAX", 600)
-
-    async def append_slowly(target, messages):
-        if target.uid == queue.uid:
-            await may_end.wait()
-        await append(target, messages)
-
-    node.store.append, sends = append_slowly, []
-    for body in "abc":
-        sends.append(site.send(queue.name, body))
-        assert await list_codes([site.send(other.name)]) == [""]
-    if is_cancelled:
-        sends[1].run.cancel()
-        await yield_a_while()
-        sends[1:] = [site.send(queue.name, body) for body in "de"]
-        await yield_a_while()
-
-    may_end.set()
-
-    assert await list_codes(sends) == ["", "", ""] and sends[0].run is not sends[1].run is sends[2].run
-    assert [one.body for one in await node.stored(queue)] == list("ade" if is_cancelled else "abc")

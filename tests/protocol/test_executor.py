@@ -1,4 +1,4 @@
-"""The calls of one iteration share a commit or a take, and are held to the dispatcher's rules."""
+"""The calls of one turn share a commit or a take, and each gets its own result or error."""
 
 import asyncio
 import json
@@ -7,21 +7,22 @@ from unittest import mock
 import pytest
 from structlog.testing import capture_logs
 
-from cqs.api import parking, pipeline
 from cqs.api.admission import ANSWERS_BYTES_MIN, CALLS_BYTES
 from cqs.api.auth.access import OpenAccess
+from cqs.api.call import MESSAGES_MAX
 from cqs.api.dispatch import RateLimiter
+from cqs.api.executor import SENDS_MAX
 from cqs.cache.interface import State
 from cqs.errors import AccessDenied, OutcomeUnknown, StoreBehind, StoreUnavailable
 from cqs.model import limits
+from cqs.model.queue import QueueName
 from cqs.model.sharding.shard import shard_of
 from cqs.service import queues
-from cqs.service.engine import Tuning
 from cqs.util.fair_semaphore import Permit
-from tests.protocol.pipeline_site import Site, list_codes, park
-from tests.protocol.world import headers_of, make_world
-from tests.support.engine import make_bench
-from tests.support.waiting import eventually, yield_until
+from tests.protocol.executor_site import Site, list_codes, park, submit
+from tests.protocol.stalling import stall
+from tests.protocol.world import BASE, form_request, headers_of
+from tests.support.waiting import yield_a_while, yield_until
 
 
 async def test_sends_and_deletes_of_ten_queues_are_one_write_each():
@@ -62,7 +63,7 @@ async def test_sends_that_wake_idle_queues_are_one_write_and_are_served_from_the
     sends = [site.send(queue.name, queue.name) for queue in (*idle, site.queues[0])]
 
     assert await list_codes(sends) == [""] * 4
-    assert site.appends.await_count == 1 and not any(one.task for one in sends)
+    assert site.appends.await_count == 1
     for queue in idle:
         assert (await site.bench.counts(queue)).ready == 1
         assert [one.message.body for one in await site.bench.receive(queue)] == [queue.name]
@@ -91,7 +92,6 @@ async def test_batches_share_the_write_and_each_gets_its_own_results():
     assert await list_codes(deletes) == ["", ""]
     assert [one["Id"] for call in deletes for one in call.output["Successful"]] == [one["Id"] for one in handles]
     assert (site.appends.await_count, site.deletes.await_count) == (1, 1)
-    assert not any(call.task for call in (*sends, single, *deletes))
     assert await site.bench.stored(site.queues[0]) == []
     assert site.dispatcher.admission.calls.free == CALLS_BYTES
 
@@ -147,7 +147,6 @@ async def test_a_long_poll_that_got_nothing_of_the_take_waits():
     await list_codes([site.send("q0", "first")])
     receives = [site.offer("ReceiveMessage", "q0", WaitTimeSeconds=20) for _ in range(2)]
     await yield_until(lambda: site.bench.engine.waiters.asleep(site.queues[0].uid) == 1)
-    assert receives[1].run is None
 
     site.send("q0", "second")
 
@@ -171,7 +170,7 @@ async def test_a_take_is_bounded_and_waits_for_admission():
     await list_codes(receives)
     assert [len(one.bodies) for one in receives] == [10] * 9
     assert len(site.list_events("received")) == 2 + 3
-    assert pipeline.MESSAGES_MAX * limits.MESSAGE_SIZE_MAX <= ANSWERS_BYTES_MIN
+    assert MESSAGES_MAX * limits.MESSAGE_SIZE_MAX <= ANSWERS_BYTES_MIN
 
 
 async def test_a_server_that_stands_by_refuses():
@@ -281,7 +280,7 @@ async def test_what_is_wrong_with_one_delete_of_a_commit_fails_no_other():
     calls.append(site.offer("DeleteMessage", "q2", ReceiptHandle="nonsense"))
 
     assert await list_codes(calls) == ["AWS.SimpleQueueService.NonExistentQueue", "", "", "ReceiptHandleIsInvalid"]
-    assert len(site.deletes.await_args_list[0].args[0]) == 3 and not any(one.task for one in calls)
+    assert len(site.deletes.await_args_list[0].args[0]) == 3
     assert await site.bench.stored(site.queues[2]) == []
 
 
@@ -303,17 +302,94 @@ async def test_nothing_is_answered_or_received_before_the_commit_and_a_cancelled
     assert site.dispatcher.admission.calls.free == CALLS_BYTES
 
 
-async def test_a_commit_has_a_bounded_number_of_calls():
+async def test_consumers_go_first_and_a_turn_takes_a_bounded_number_of_sends_from_each_queue_in_rotation():
     site = await Site().open()
+    await site.bench.send(site.queues[2], "old")
+    flood = [site.send("q0") for _ in range(10 * SENDS_MAX)]
+    quiet, receive = site.send("q1"), site.offer("ReceiveMessage", "q2")
+    site.bench.listener.heard.clear()
 
-    await list_codes([site.send("q0") for _ in range(2 * pipeline.CALLS_MAX + 1)])
+    await list_codes([*flood, quiet, receive])
 
-    assert site.appends.await_count == 3
+    commits = [[(queue.name, len(own)) for queue, own in call.args[0]] for call in site.appends.await_args_list]
+    assert site.bench.listener.heard[0][0] == "received" and ("q1", 1) in commits[0]
+    assert max(sum(count for _, count in commit) for commit in commits) < SENDS_MAX + MESSAGES_MAX
 
 
-async def test_a_traced_server_has_no_pipeline():
-    tuning = Tuning(is_local=True, is_coalescing_on=False)
-    assert not (await make_world(bench=await make_bench(tuning=tuning))).dispatcher.is_pipelined
+async def test_calls_in_both_protocols_share_a_write():
+    site = await Site().open()
+    form = f"Action=SendMessage&QueueUrl={BASE}/q0&MessageBody=form".encode()
+
+    in_json, in_form = site.send("q0", "json"), submit(site.dispatcher, form_request(form))
+
+    assert await list_codes([in_json, in_form]) == ["", ""]
+    assert in_form.reply.body.startswith(b"<?xml") and "MessageId" in in_json.output
+    assert len(site.list_events("sent")) == 1
+
+
+async def test_changes_of_visibility_share_a_write_and_each_has_its_own_outcome():
+    site = await Site().open()
+    await site.bench.send(site.queues[0], "a", "b")
+    held = await site.bench.receive(site.queues[0], count_max=2)
+    leases = site.bench.store.lease = mock.AsyncMock(wraps=site.bench.store.lease)
+    changes = [(held[0].handle, 0), ("nonsense", 5), (held[1].handle, 50_000), (held[1].handle, 600)]
+
+    calls = [site.offer("ChangeMessageVisibility", "q0", ReceiptHandle=one, VisibilityTimeout=s) for one, s in changes]
+
+    assert await list_codes(calls) == ["", "ReceiptHandleIsInvalid", "InvalidParameterValue", ""]
+    assert leases.await_count == 1 and await site.bench.bodies(site.queues[0]) == ["a"]
+
+
+@pytest.mark.parametrize("is_batch", [False, True])
+@pytest.mark.parametrize("name", ["limited", "limited.fifo"])
+async def test_concurrent_senders_fill_a_limited_queue_exactly(name, is_batch):
+    attributes = {"FifoQueue": "true", "ContentBasedDeduplication": "true"} if "." in name else {}
+    site = await open_with(name, Attributes=attributes, tags={"cqs:max-messages": "20"})
+    opened, _ = stall(site.bench.store, "append")
+    sends = []
+    for number in range(40):
+        entries = [{"Id": one, "MessageBody": f"{number}{one}", "MessageGroupId": "g"} for one in "abc"]
+        if is_batch:
+            sends.append(site.offer("SendMessageBatch", name, Entries=entries))
+        else:
+            sends.append(site.send(name, str(number), MessageGroupId="g"))
+        await asyncio.sleep(0)
+    opened.set()
+
+    codes = await list_codes(sends)
+
+    stored = await site.bench.stored(site.bench.engine.registry.get(QueueName(site.queues[0].account, name)))
+    accepted = sum(len(one.output.get("Successful", ())) for one in sends) if is_batch else codes.count("")
+    assert len(stored) == accepted == 20
+
+
+async def test_a_send_gets_the_last_place_if_the_one_that_has_reserved_it_fails():
+    site = await open_with("limited", tags={"cqs:max-messages": "1"})
+    may_fail = asyncio.Event()
+
+    async def fail(_):
+        site.appends.side_effect = None
+        await may_fail.wait()
+        raise StoreUnavailable("full")
+
+    site.appends.side_effect = fail
+    first = site.send("limited", "first")
+    await yield_until(lambda: site.appends.await_count == 1)
+    second = site.send("limited", "second")
+    await yield_a_while()
+    may_fail.set()
+
+    assert await list_codes([first, second]) == ["ServiceUnavailable", ""]
+
+
+async def test_limited_receives_share_a_take_and_keep_the_limit():
+    site = await open_with("limited", tags={"cqs:concurrency": "2"})
+    await list_codes([site.send("limited", body) for body in "abc"])
+
+    await list_codes(receives := [site.offer("ReceiveMessage", "limited") for _ in range(3)])
+
+    assert [one.bodies for one in receives] == [["a"], ["b"], []]
+    assert len(site.list_events("received")) == 1
 
 
 async def open_with(name, **members):
@@ -337,7 +413,7 @@ async def test_fifo_sends_share_a_write_keep_their_order_and_are_deduplicated():
     assert await list_codes(sends) == [""] * 4
     a, b, again, c = (one.output for one in sends)
     assert again == a and a["SequenceNumber"] < b["SequenceNumber"] < c["SequenceNumber"]
-    assert len(site.list_events("sent")) == 1 and not any(one.task for one in sends)
+    assert len(site.list_events("sent")) == 1
     assert site.dispatcher.admission.calls.free == CALLS_BYTES
 
 
@@ -369,12 +445,7 @@ async def test_a_failed_write_of_several_fifo_queues_frees_all_their_ids(error):
     assert [len(await site.bench.stored(queue)) for queue in fifos] == [1, 1]
 
 
-@pytest.fixture
-def patient(monkeypatch):
-    monkeypatch.setattr(parking, "PARKED_NS", 10**15)
-
-
-async def test_long_polls_queue_up_without_a_take_and_those_woken_together_share_one(patient):
+async def test_long_polls_queue_up_without_a_take_and_those_woken_together_share_one():
     site = await Site().open()
     polls = await park(site, 2)
     takes = site.bench.cache.take = mock.AsyncMock(wraps=site.bench.cache.take)
@@ -383,11 +454,11 @@ async def test_long_polls_queue_up_without_a_take_and_those_woken_together_share
     await list_codes([*(site.send("q0", body) for body in "abc"), *polls[:3]])
 
     assert [one.bodies for one in polls[:3]] == [["a"], ["b"], ["c"]]
-    assert takes.await_count == len(site.bench.engine.waiters) == 1 and not any(one.task for one in polls)
+    assert takes.await_count == len(site.bench.engine.waiters) == 1
     assert site.dispatcher.admission.answers.free == site.dispatcher.admission.answers.capacity
 
 
-async def test_waiters_are_not_idle_while_a_poll_that_was_parked_looks(patient):
+async def test_waiters_are_not_idle_while_a_poll_that_was_parked_looks():
     """`cqs.testing.Server.advance` returns when they are."""
     site = await Site().open()
     waiters, take, seen = site.bench.engine.waiters, site.bench.cache.take, []
@@ -400,7 +471,7 @@ async def test_waiters_are_not_idle_while_a_poll_that_was_parked_looks(patient):
     assert seen == [False]
 
 
-async def test_a_woken_poll_that_gets_nothing_is_woken_again(patient):
+async def test_a_woken_poll_that_gets_nothing_is_woken_again():
     site = await open_fifo()
     first, second = await park(site, 2, "q.fifo")
     await list_codes([*(site.send("q.fifo", body, MessageGroupId="g") for body in "ab"), first])
@@ -411,7 +482,7 @@ async def test_a_woken_poll_that_gets_nothing_is_woken_again(patient):
     assert (first.bodies, second.bodies) == (["a"], ["b"])
 
 
-async def test_a_parked_poll_that_has_lost_its_rights_passes_its_wakeup_on(patient):
+async def test_a_parked_poll_that_has_lost_its_rights_passes_its_wakeup_on():
     access = OpenAccess()
     site = await Site().open(access)
     polls = await park(site, 2)
@@ -429,7 +500,7 @@ async def test_a_parked_poll_that_has_lost_its_rights_passes_its_wakeup_on(patie
     assert polls[1].bodies == ["x"]
 
 
-async def test_parked_polls_end_with_their_queue_and_with_a_drain(patient):
+async def test_parked_polls_end_with_their_queue_and_with_a_drain():
     site = await Site().open()
     deleted, drained = await park(site, 1), await park(site, 1, "q1")
 
@@ -450,19 +521,15 @@ async def test_a_parked_poll_ends_when_the_clock_is_moved_past_its_wait():
     assert await list_codes(polls) == ["", ""]
 
 
-async def test_the_dispatcher_waits_for_what_is_left_of_a_parked_poll(monkeypatch):
-    site, now_ns = await Site().open(), 1
-    for module in (parking, pipeline):
-        monkeypatch.setattr(module, "perf_counter_ns", lambda: now_ns)
-    limit = site.bench.engine.waiters.limit_wait_ms = mock.Mock(side_effect=int)
-    (poll,) = await park(site, 1)
+async def test_a_parked_poll_whose_client_leaves_takes_nothing():
+    site = await Site().open()
+    gone, there = await park(site, 2)
 
-    now_ns += 500_000_000
-    await eventually(lambda: limit.called)
+    gone.close()
+    site.send("q0")
 
-    limit.assert_called_once_with(19_500)
-    await list_codes([site.send("q0"), poll])
-    assert poll.bodies == ["x"]
+    await list_codes([gone, there])
+    assert (gone.bodies, there.bodies) == ([], ["x"]) and not site.bench.engine.waiters
 
 
 async def test_fifo_receives_store_their_leases_together_and_never_share_a_group():
@@ -511,7 +578,7 @@ async def test_an_expired_fifo_handle_fails_alone():
     deletes = [site.offer("DeleteMessage", "q.fifo", ReceiptHandle=one["ReceiptHandle"]) for one in (*expired, *held)]
 
     assert await list_codes(deletes) == ["InvalidParameterValue", "", ""]
-    assert len(site.list_events("deleted")) == 1 and not any(one.task for one in deletes)
+    assert len(site.list_events("deleted")) == 1
 
 
 async def test_the_receives_of_a_pool_serve_its_tenants_in_turn():
@@ -523,7 +590,6 @@ async def test_the_receives_of_a_pool_serve_its_tenants_in_turn():
     await list_codes(receives)
     assert [one.bodies for one in receives] == [["a1"], ["b1"], ["a2"], ["b2"]]
     assert len(site.list_events("sent")) == len(site.list_events("received")) == 1
-    assert not any(one.task for one in (*sends, *receives))
 
 
 async def test_sends_with_a_key_are_deduplicated_and_hold_up_no_others():
@@ -538,12 +604,3 @@ async def test_sends_with_a_key_are_deduplicated_and_hold_up_no_others():
 
     assert await list_codes(calls) == ["ServiceUnavailable", ""]
     assert site.dispatcher.admission.calls.free == CALLS_BYTES
-
-
-async def test_a_call_that_goes_on_in_the_dispatcher_is_not_decoded_again():
-    site = await Site().open()
-
-    with mock.patch("cqs.api.protocol.json._read_input", side_effect=AssertionError):
-        empty, missing = site.offer("ReceiveMessage", "q0"), site.send("missing")
-        assert await list_codes([empty, missing]) == ["", "AWS.SimpleQueueService.NonExistentQueue"]
-    assert empty.task and missing.task

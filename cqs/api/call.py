@@ -1,0 +1,133 @@
+"""Defines what the executor (`cqs.api.executor`) works with: a call, a group of calls, and the verb that serves it."""
+
+from collections.abc import Awaitable, Callable, Coroutine, Hashable, Iterable, Sequence
+from contextvars import Context as Variables
+from enum import Enum
+from typing import Any, NamedTuple, Protocol
+
+import msgspec
+
+from cqs.api.admission import Admission
+from cqs.api.context import Context
+from cqs.errors import CqsError
+from cqs.model.invocation import Invocation
+from cqs.model.queue import Queue
+from cqs.service.poll import Delivery
+from cqs.service.wait import Wait
+from cqs.shapes.shape import Shape
+from cqs.util.fair_semaphore import Permit
+
+MESSAGES_MAX = 40
+"""The most messages of a group, which is admitted as one call. This many messages of the largest size fit into the
+smallest budget for answers."""
+LARGE_BYTES = 65_536
+"""A request above this size is a group by itself."""
+
+
+class Parked(Enum):
+    """Marks a call that has no answer yet. It waits for something, and then comes back to the executor."""
+
+    PARKED = "parked"
+
+
+PARKED = Parked.PARKED
+type Outcome = Shape | Exception | Parked | None
+"""What became of a call: its output, which is None for an action without one, its error, or PARKED."""
+
+
+class Serving(Protocol):
+    """Stands for the executor, where a verb needs it."""
+
+    admission: Admission
+
+    def resume(self, call: Call) -> None:
+        """Lets a parked call join a group in the next turn."""
+
+    def start(self, call: Call, work: Coroutine[object, None, Outcome]) -> None:
+        """Runs the work for one call, and answers the call with what it returns or raises."""
+
+    def answer(self, calls: Sequence[Call], outcomes: Iterable[Outcome]) -> None:
+        """Answers the calls of one action, except the parked ones."""
+
+
+class Call(Context, gc=True):
+    """Holds one API request from its arrival to its answer. It is the `Context` of its action, and for a receive the
+    `cqs.service.wait.Receiver`. `action` is "" and `given`, the input, is None until the request is decoded."""
+
+    executor: Serving
+    family: Any
+    codec: Any
+    started_ns: int
+    variables: Variables
+    """The context variables of its connection, or of its trace."""
+    operation: Any = None
+    given: Any = None
+    target: Queue | None = None
+    """Its queue, if the call was parked after that had been found and authorized."""
+    stage: Hashable = None
+    """What a resumed call has behind it. Only calls at the same stage form a group."""
+    call_id: bytes = b""
+    """The SDK's id for the call, if its retries are recognized."""
+    attempt: int = 1
+
+    # Only for a receive.
+    invocation: Invocation | None = None
+    wait: Wait | None = None
+    is_alone: bool = False
+    polled_s: float | None = None
+    """When it first polled, by the engine's monotonic clock."""
+    waited_ms: int = 0
+    """How much of its wait has passed while the server was behind."""
+    held_up_by: CqsError | None = None
+    """Why it is answered empty although its queue may have messages (`cqs.api.patience`)."""
+    deliveries: list[Delivery] | None = None
+    undelivered: Callable[[], Awaitable[None]] | None = None
+    """Gives the `deliveries` back if the answer does not reach the client."""
+
+    def is_still_wanted(self, queue: Queue) -> bool:
+        """Authorizes the call again after it has waited, and returns whether its client is still there. Raises what a
+        new call by the same caller would raise now."""
+        caller, queue = self.access.renewed(self.caller), self.engine.registry.get(queue.key) or queue
+        if caller.policy or queue.settings.policy:
+            caller = self.access.add_circumstances(caller, self.request, self.head)
+        self.access.authorize_call(caller, self.action)
+        self.access.authorize(caller, self.action, queue)
+        return self.client.is_client_there()
+
+    def when_gone(self, call: Callable[[], None] | None) -> None:
+        self.client.when_gone(call)
+
+    def resume(self) -> None:
+        self.executor.resume(self)
+
+
+class Group[Target](msgspec.Struct):
+    """Holds calls of one caller and action for one queue or topic, which are authorized, admitted and served as one."""
+
+    target: Target
+    calls: list[Call]
+    commit: str = ""
+    """Groups with the same name here share one write to the store. If it is "", the group is served by itself, since it
+    may wait or fail for reasons of its own."""
+    permit: Permit | None = None
+    """Its memory, which the executor releases after the answers."""
+
+    def end(self, call: Call, outcome: Outcome) -> None:
+        """Answers a call that needs no more work, such as one that breaks a rule, and takes it out of the group."""
+        self.calls = [one for one in self.calls if one is not call]
+        call.executor.answer([call], [outcome])
+
+
+class Verb(NamedTuple):
+    """Describes an action whose calls are served in groups."""
+
+    key: Callable[[Any], Hashable]
+    """Returns the members of an input in which the calls of a group must agree."""
+    divide: Callable[[Any, list[Call]], list[Group[Any]]]
+    """Divides such calls for a queue into the groups that can be served together. For a topic it gets None."""
+    serve: Callable[[list[Group[Any]]], Awaitable[Sequence[Outcome]]]
+    """Serves one group, or several with the same `commit`, and returns the outcome of each call that they still have.
+    What it raises fails all these calls."""
+    calls_max: int = MESSAGES_MAX
+    is_send: bool = False
+    """Whether it adds messages. Such calls go after those of consumers, and need memory before they begin."""

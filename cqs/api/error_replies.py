@@ -1,0 +1,128 @@
+"""Turns any failure of a call into an error in the client's own protocol, and logs it.
+
+The text of an SqsError is for the caller. Any other exception is the server's fault: it is logged with its traceback
+and answered as ServiceUnavailable, so that clients retry and internals do not leak.
+
+While the store is unavailable or its disk is full, every request fails. A line for each would fill the rest of the
+disk, so each kind of failure is logged at a limited rate.
+"""
+
+from collections import Counter
+from urllib.parse import quote
+
+import structlog
+
+from cqs.api import optional_calls
+from cqs.api.admission import Admission
+from cqs.api.auth.refusal_log import RefusalLog
+from cqs.api.call import Call
+from cqs.api.errors import RETRY_AFTER_S, UNAVAILABLE, build_retry_headers
+from cqs.api.protocol import other_services
+from cqs.api.request import STANDBY, Head, Reply, is_from_command
+from cqs.errors import (
+    NotServing,
+    Overloaded,
+    QueueDoesNotExist,
+    RequestThrottled,
+    ServiceUnavailable,
+    SqsError,
+    StoreBehind,
+)
+from cqs.model.action_table import ACTIONS
+from cqs.model.identity import Mode
+from cqs.util.clock import Clock
+from cqs.util.disclosure import is_local, redact_refusal
+from cqs.util.token_bucket import TokenBuckets
+
+LINES_PER_SECOND = 10
+"""The most log lines a second for each kind of failure."""
+HINT_BYTES_MAX = 500
+"""The size at which an error's hint is cut off. A hint may quote the request, and proxies allow little room for the
+head of a response."""
+_UNQUOTED = " !\"#$&'()*+,/:;<=>?@[]^`{|}"
+_UNAVAILABLE_TEXT = str(ServiceUnavailable())
+_log = structlog.get_logger("cqs.api")
+
+
+class ErrorReplies:
+    """Builds and logs the replies to failed calls. Belongs to one event loop."""
+
+    def __init__(self, clock: Clock, admission: Admission, refusals: RefusalLog) -> None:
+        self._clock, self._admission, self._refusals = clock, admission, refusals
+        self._lines = TokenBuckets(LINES_PER_SECOND, LINES_PER_SECOND)
+        self._suppressed: Counter[str] = Counter()
+
+    def build(self, call: Call, error: Exception, request_id: str) -> tuple[str, Reply]:
+        """Returns the error's code and the reply. The code is "" if an optional call was declined, which does not count
+        as a failure."""
+        request, head, action = call.request, call.head, call.action
+        is_declined = optional_calls.is_declined(error, head, action, call.given)
+        (self._refusals.log_declined if is_declined else self._refusals.log)(error, request, head, request_id, action)
+        if not action and (service := other_services.find_service(request, head)):
+            self._log_hint(SqsError(other_services.CODE).hinted(other_services.explain(service)), request_id, "")
+            code, reply = other_services.CODE, other_services.write_refusal(service, request, head, request_id)
+        else:
+            code, reply = self._write(call, _redact(call, error), request_id)
+        return "" if is_declined else code, reply
+
+    def _write(self, call: Call, error: Exception, request_id: str) -> tuple[str, Reply]:
+        if isinstance(error, StoreBehind) and is_all_or_nothing(call.action):
+            error = Overloaded()
+        entry, text = call.family.to_error(error) if isinstance(error, SqsError) else (UNAVAILABLE, _UNAVAILABLE_TEXT)
+        reply = call.codec.write_error(entry, text, request_id)
+        if isinstance(error, SqsError) and error.hint:
+            hint = error.hint.encode(errors="replace")[:HINT_BYTES_MAX]
+            reply.headers.append((b"X-CQS-Hint", quote(hint, _UNQUOTED).encode()))
+            if not _is_look_up(error, call.head):
+                self._log_hint(error, request_id, call.action)
+        if isinstance(error, NotServing):
+            reply.headers.append(STANDBY)
+        elif entry is UNAVAILABLE:
+            self.log_failure(error, request_id, call.action)
+        if entry.status in (429, 503):
+            wait_s = error.retry_after_s if isinstance(error, RequestThrottled) else RETRY_AFTER_S
+            reply.headers.extend(build_retry_headers(wait_s, call.engine.rng))
+        self._admission.shed_count += isinstance(error, Overloaded)
+        return entry.query_code, reply
+
+    def log_failure(self, error: Exception, request_id: str, action: str) -> None:
+        """Logs the failure with its traceback, and how many of its kind were suppressed before it."""
+        self._log_error("request_failed", type(error).__name__, error, request_id=request_id, action=action)
+
+    def log_bug(self, error: Exception, action: str) -> None:
+        """Logs an unexpected error that has failed a whole group of calls, as `log_failure` does."""
+        self._log_error("pipeline_failed", f"group {type(error).__name__}", error, action=action)
+
+    def _log_error(self, event: str, kind: str, error: Exception, **fields: str) -> None:
+        if self._lines.take(kind, self._clock.now_ms()):
+            self._suppressed[kind] += 1
+            return
+        suppressed = self._suppressed.pop(kind, 0)
+        more = {"untold": suppressed} if suppressed else {}
+        _log.error(event, **fields, exc_info=error, **more)
+
+    def _log_hint(self, error: SqsError, request_id: str, action: str) -> None:
+        """Logs the hint of an error, since SDKs show only its text."""
+        if not self._lines.take(type(error).__name__, self._clock.now_ms()):
+            text, hint = error.text[:HINT_BYTES_MAX], error.hint[:HINT_BYTES_MAX]
+            _log.info("request_refused", request_id=request_id, action=action, text=text, hint=hint)
+
+
+def is_all_or_nothing(action: str) -> bool:
+    """Returns whether a call of this action has had no effect if it ends with StoreUnavailable."""
+    return action in ACTIONS and ACTIONS[action].effect in ("read", "atomic")
+
+
+def _is_look_up(error: SqsError, head: Head) -> bool:
+    """Returns whether a `cqs` command has missed a queue. It may have expected that, or else shows the hint itself."""
+    is_command = is_from_command(head) or optional_calls.is_marked(head)
+    return is_command and isinstance(error, QueueDoesNotExist)
+
+
+def _redact(call: Call, error: Exception) -> Exception:
+    """Returns the error as this client may see it. A server that does not serve refuses before it knows who calls.
+    One that checks keys does not trust loopback, where a proxy may be."""
+    is_open = call.access.mode is Mode.OPEN
+    if isinstance(error, NotServing) and not (is_open and is_local(call.request.peer, call.head.items())):
+        return NotServing(redact_refusal(error.text))
+    return error

@@ -1,0 +1,154 @@
+"""Answers calls: encodes each outcome in its call's protocol, counts it, and gives it to the connection.
+
+On a pair, a call that fails without any effect because this server has ceased to serve is forwarded to the other server
+instead.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from time import perf_counter_ns
+from typing import NamedTuple
+
+import structlog
+
+from cqs.api.admission import Admission
+from cqs.api.auth.cors import Origins
+from cqs.api.call import PARKED, Call, Outcome
+from cqs.api.error_replies import ErrorReplies, is_all_or_nothing
+from cqs.api.protocol.codec import REQUEST_ID
+from cqs.api.request import SLICE_BYTES, VIEW, Reply, Request, RequestIds
+from cqs.auth.credentials import KeysOutdated
+from cqs.errors import CqsError, Deposed, NotServing, Overloaded, ServiceUnavailable, StoreBehind, StoreUnavailable
+from cqs.model.action_table import ACTIONS
+from cqs.service.engine import Engine
+from cqs.service.receive import drop_contents
+from cqs.util.aio import run_eagerly
+from cqs.util.fair_semaphore import Permit
+
+_HELD_UP_HINT = b"X-CQS-Hint", b"The server is behind, so the queue may have messages."
+_log = structlog.get_logger("cqs.api")
+
+
+class Handover(NamedTuple):
+    """Holds the two methods of a `cqs.api.dispatch.Successor`, bound to one dispatcher."""
+
+    explain_refusal: Callable[[], str]
+    pass_on: Callable[[Request, str, float, bool], Awaitable[Reply]]
+
+
+class Replies:
+    """Answers the calls of one dispatcher. With `is_strict`, the answers have nothing that AWS's lack."""
+
+    def __init__(
+        self,
+        engine: Engine,
+        admission: Admission,
+        request_ids: RequestIds,
+        origins: Origins,
+        errors: ErrorReplies,
+        handover: Handover | None,
+        *,
+        is_strict: bool,
+        is_logging: bool,
+    ) -> None:
+        self._admission, self._next_id, self._origins = admission, request_ids.next, origins
+        self.errors, self._handover, self._is_logging = errors, handover, is_logging
+        self._view = None if is_strict else engine.cluster.view
+        self.record: Callable[[str, str, int, int], None] = engine.metrics.calls.record
+
+    def answer(self, calls: Sequence[Call], outcomes: Iterable[Outcome]) -> int:
+        """Answers calls of one action, except the parked ones, and returns how many have succeeded. It takes one
+        outcome for each call, and leaves any further ones."""
+        starts_ns = []
+        for call, outcome in zip(calls, outcomes, strict=False):
+            if outcome is PARKED:
+                continue
+            if isinstance(outcome, Exception):
+                self.fail(call, outcome)
+                continue
+            request_id, head = self._next_id(), call.head
+            try:
+                reply = call.codec.write_result(call.operation, outcome, request_id, call.undelivered)
+            except Exception as error:
+                self.fail(call, error)
+                continue
+            if len(reply.body) > SLICE_BYTES:
+                self._hold(call, len(reply.body))
+            if call.held_up_by is not None:
+                self._report_held_up(call, call.held_up_by, reply, request_id)
+            if VIEW in head and self._view is not None:
+                reply.headers.append((b"X-CQS-View", self._view.get()))
+            if self._is_logging or b"origin" in head:
+                self._complete(call, reply, request_id)
+            starts_ns.append(call.started_ns)
+            call.client.answer(reply)
+        now_ns = perf_counter_ns()
+        for started_ns in set(starts_ns):
+            self.record(calls[0].action, "", now_ns - started_ns, starts_ns.count(started_ns))
+        return len(starts_ns)
+
+    def answer_preflight(self, call: Call) -> None:
+        """Tells a browser what its page may send."""
+        request_id = self._next_id()
+        reply = Reply(204, [(REQUEST_ID, request_id.encode()), *self._origins.preflight_headers(call.head)], b"")
+        self.record("", "", perf_counter_ns() - call.started_ns, 1)
+        self._complete(call, reply, request_id)
+        call.client.answer(reply)
+
+    def fail(self, call: Call, error: Exception) -> None:
+        """Answers the call with the error, or passes it on to the other server of a pair."""
+        if self._handover is not None and _may_pass_on(self._handover, error, call.action):
+            call.client.run = run_eagerly(self._pass_on(self._handover, call, error), asyncio.get_running_loop())
+        else:
+            call.client.answer(self.refuse(call, error))
+
+    def refuse(self, call: Call, error: Exception) -> Reply:
+        """Counts and logs that the call has failed, and returns its reply."""
+        request_id = self._next_id()
+        call.action = call.action or call.codec.find_action(call.request, call.head)
+        code, reply = self.errors.build(call, error, request_id)
+        if code:
+            self.record(call.action, code, perf_counter_ns() - call.started_ns, 1)
+        self._complete(call, reply, request_id)
+        return reply
+
+    async def _pass_on(self, handover: Handover, call: Call, error: Exception) -> None:
+        refusal, waited_s = handover.explain_refusal() or str(error), (perf_counter_ns() - call.started_ns) / 1e9
+        named = ACTIONS.get(call.action or call.codec.find_action(call.request, call.head))
+        outlasts_client = not call.action and (named is None or named.admission != "poll")
+        try:
+            reply = await handover.pass_on(call.request, refusal, waited_s, outlasts_client)
+        except ServiceUnavailable as failure:
+            reply = self.refuse(call, failure)
+        call.client.answer(reply)
+
+    def _hold(self, call: Call, size: int) -> None:
+        """Counts a large answer towards the memory for answers until it is written, and frees the other copy of its
+        messages."""
+        key = self._admission.create_permit(call.caller.account, call.operation.action, call.given).key
+        permit = Permit(self._admission.answers, key)
+        permit.resize(size)
+        call.client.hold(permit)
+        if call.deliveries:
+            drop_contents(call.deliveries)
+
+    def _report_held_up(self, call: Call, cause: CqsError, reply: Reply, request_id: str) -> None:
+        """Counts a receive that is answered empty because the server is behind, and says so in the reply's hint."""
+        self._admission.shed_count += 1
+        reply.headers.append(_HELD_UP_HINT)
+        if not isinstance(cause, Overloaded | StoreBehind):
+            self.errors.log_failure(cause, request_id, call.action)
+
+    def _complete(self, call: Call, reply: Reply, request_id: str) -> None:
+        """Adds the headers that let a web page read the reply, and writes the debug line of the call."""
+        reply.headers.extend(self._origins.cors_headers(call.head))
+        if self._is_logging:
+            who = {"account": call.caller.account, "peer": call.request.peer}
+            _log.debug("request", request_id=request_id, action=call.action, **who, status=reply.status)
+
+
+def _may_pass_on(handover: Handover, error: Exception, action: str) -> bool:
+    """Returns whether a call with this error goes to the other server. `action` is "" if the call has not begun."""
+    if isinstance(error, StoreUnavailable | Deposed | KeysOutdated):
+        return (not action or is_all_or_nothing(action)) and bool(handover.explain_refusal())
+    return isinstance(error, NotServing)

@@ -1,0 +1,60 @@
+"""Serves DeleteMessage and DeleteMessageBatch."""
+
+from itertools import islice
+from operator import attrgetter
+
+from cqs.api.actions import parameters
+from cqs.api.call import MESSAGES_MAX, Call, Group, Outcome, Verb
+from cqs.errors import SqsError
+from cqs.model import limits
+from cqs.model.queue import Queue
+from cqs.service import delete
+from cqs.shapes.batches import DeleteMessageBatchResult, DeleteMessageBatchResultEntry
+
+
+def divide(queue: Queue, calls: list[Call]) -> list[Group[Queue]]:
+    """Makes one group, which shares its commit if that is local and the queue has no shards."""
+    return [Group(queue, calls, "deletes" if calls[0].engine.tuning.is_local and queue.layout is None else "")]
+
+
+async def serve(groups: list[Group[Queue]]) -> list[Outcome]:
+    """Deletes the messages of the calls' receipt handles. Raises as `cqs.service.delete.delete_all`."""
+    engine, parts = groups[0].calls[0].engine, []
+    for group in groups:
+        is_batch = group.calls[0].action != "DeleteMessage"
+        handles = _list_batch_handles(group) if is_batch else [call.given.receipt_handle for call in group.calls]
+        if handles:
+            parts.append((group.target, handles))
+        if engine.consumers is not None:
+            for call in group.calls:
+                engine.consumers.count(group.target, call.action, len(call.given.entries) if is_batch else 1)
+    results = iter(await delete.delete_all(engine, parts) if parts else ())
+    outcomes: list[Outcome] = []
+    for calls in [group.calls for group in groups if group.calls]:
+        result = next(results)
+        if not isinstance(result, list):
+            outcomes += [result] * len(calls)
+        elif calls[0].action == "DeleteMessage":
+            outcomes += result
+        else:
+            errors = iter(result)
+            outcomes += [_to_batch_result(call, list(islice(errors, len(call.given.entries)))) for call in calls]
+    return outcomes
+
+
+def _list_batch_handles(group: Group[Queue]) -> list[str]:
+    for call in group.calls:
+        try:
+            parameters.check_entries(call.given)
+        except SqsError as error:
+            group.end(call, error)
+    return [entry.receipt_handle for call in group.calls for entry in call.given.entries]
+
+
+def _to_batch_result(call: Call, errors: list[SqsError | None]) -> DeleteMessageBatchResult:
+    done, failed = parameters.split_entries([entry.id for entry in call.given.entries], errors)
+    return DeleteMessageBatchResult(successful=[DeleteMessageBatchResultEntry(id=one) for one in done], failed=failed)
+
+
+DELETE = Verb(attrgetter("queue_url"), divide, serve)
+DELETE_BATCH = DELETE._replace(calls_max=MESSAGES_MAX // limits.BATCH_ENTRIES_MAX)

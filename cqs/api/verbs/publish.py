@@ -1,0 +1,132 @@
+"""Serves Publish and PublishBatch. A batch succeeds or fails as a whole."""
+
+import asyncio
+from collections.abc import Sequence
+from operator import attrgetter
+
+from cqs.api.actions import parameters
+from cqs.api.actions.message_attributes import TRACE_ID, find_trace_header, parse_value
+from cqs.api.actions.sns.lookup import find_topic
+from cqs.api.call import LARGE_BYTES, MESSAGES_MAX, PARKED, Call, Group, Outcome, Verb
+from cqs.api.gate import authorize_request
+from cqs.api.invocations import read_attempt, read_invocation
+from cqs.api.peer_names import translate_arn
+from cqs.api.producers import name_producer
+from cqs.errors import EmptyBatchRequest, InvalidParameter, SqsError, TooManyEntriesInBatchRequest
+from cqs.model import limits
+from cqs.model.message import format_sequence
+from cqs.model.topic import Notification
+from cqs.service.queue_rules import FIFO_SUFFIX
+from cqs.service.topics.publish import Origin, Result, publish_all
+from cqs.service.topics.registry import CompiledTopic
+from cqs.shapes import topics as shapes
+
+
+def divide(_: None, calls: list[Call]) -> list[Group[None]]:
+    """Makes one group. A retry, a large request and each publish to a FIFO topic is a group by itself."""
+    given = calls[0].given
+    is_fifo = (getattr(given, "target_arn", None) or given.topic_arn or "").endswith(FIFO_SUFFIX)
+    shared, groups = [], []
+    for call in calls:
+        if call.engine.tuning.is_retry_dedup_on:
+            call.call_id, call.attempt = read_attempt(call.head)
+        if is_fifo or call.attempt > 1 or len(call.request.body) > LARGE_BYTES:
+            groups.append(Group(None, [call]))
+        else:
+            shared.append(call)
+    return [Group(None, shared), *groups] if shared else groups
+
+
+async def serve(groups: list[Group[None]]) -> list[Outcome]:
+    """Sends a copy of each message to each matching subscriber of the topic. Raises as `publish_all`."""
+    (group,) = groups
+    engine, compiled, publishes = group.calls[0].engine, None, []
+    for call in group.calls:
+        try:
+            if compiled is None or "Policy" in compiled.topic.attributes:
+                compiled = await _find_topic(call)
+            publishes.append((_list_notifications(call), _describe_origin(call)))
+        except SqsError as error:
+            group.end(call, error)
+    if compiled is None or not publishes:
+        return []
+    results = await publish_all(engine, compiled, publishes)
+    return [_to_outcome(call, result) for call, result in zip(group.calls, results, strict=True)]
+
+
+async def _find_topic(call: Call) -> CompiledTopic:
+    """Returns the call's topic, after checking that the caller may publish to it."""
+    given = call.given
+    if call.caller.policy:
+        await authorize_request(call, call.operation.action, given)
+    if call.action != "Publish":
+        return await find_topic(call, translate_arn(call, given.topic_arn))
+    if given.phone_number:
+        raise InvalidParameter("PhoneNumber Reason: This server sends no SMS")
+    if given.topic_arn and given.target_arn:
+        raise InvalidParameter("TopicArn Reason: Both TopicArn and TargetArn specified. Use only one or the other.")
+    arn = given.target_arn or given.topic_arn
+    if arn is None:
+        raise InvalidParameter("TopicArn or TargetArn Reason: no value for required parameter")
+    return await find_topic(call, translate_arn(call, arn), "TargetArn" if given.target_arn else "TopicArn")
+
+
+def _list_notifications(call: Call) -> list[Notification]:
+    entries: Sequence[shapes.PublishedMessage] = [call.given]
+    if call.action != "Publish":
+        entries = call.given.publish_batch_request_entries
+        if not entries:
+            raise EmptyBatchRequest("PublishBatchRequestEntry")
+        if len(entries) > limits.BATCH_ENTRIES_MAX:
+            raise TooManyEntriesInBatchRequest(len(entries))
+        parameters.check_ids(call.given.publish_batch_request_entries)
+    trace_header = find_trace_header(call.head) if TRACE_ID in call.head else None
+    return [
+        Notification(
+            message=one.message,
+            subject=one.subject,
+            structure=one.message_structure or None,
+            attributes=tuple(
+                [
+                    parse_value(name, value.data_type, value.string_value, value.binary_value)
+                    for name, value in one.message_attributes.items()
+                ]
+            ),
+            group=one.message_group_id,
+            dedup_id=one.message_deduplication_id,
+            trace_header=trace_header,
+        )
+        for one in entries
+    ]
+
+
+def _describe_origin(call: Call) -> Origin:
+    producer = name_producer(call.caller, call.request, call.head, call.proxies)
+    invocation = read_invocation(call.request, call.head, call.caller) if call.call_id else None
+    return Origin(call.access.mode, call.base_urls.of(call.head), producer, invocation)
+
+
+async def _await_outcome(call: Call, task: asyncio.Task[Result]) -> Outcome:
+    return _to_outcome(call, await task)
+
+
+def _to_outcome(call: Call, published: Result | asyncio.Task[Result]) -> Outcome:
+    if isinstance(published, asyncio.Task):
+        call.executor.start(call, _await_outcome(call, published))
+        return PARKED
+    if isinstance(published, Exception):
+        return published
+    if call.action == "Publish":
+        (one,) = published
+        return shapes.PublishResponse(message_id=one.message_id, sequence_number=format_sequence(one.sequence))
+    successful = [
+        shapes.PublishBatchResultEntry(
+            id=entry.id, message_id=one.message_id, sequence_number=format_sequence(one.sequence)
+        )
+        for entry, one in zip(call.given.publish_batch_request_entries, published, strict=True)
+    ]
+    return shapes.PublishBatchResponse(successful=successful, failed=[])
+
+
+PUBLISH = Verb(attrgetter("topic_arn", "target_arn", "phone_number"), divide, serve, is_send=True)
+PUBLISH_BATCH = Verb(attrgetter("topic_arn"), divide, serve, MESSAGES_MAX // limits.BATCH_ENTRIES_MAX, is_send=True)

@@ -1,0 +1,199 @@
+"""Serves ReceiveMessage, and PopMessages, which deletes the messages before it returns them.
+
+Received messages go back to the queue if the answer can't be delivered. A receive that has waited returns only what its
+caller may still receive at that time. While the server is behind, a receive waits and is answered empty
+(`cqs.api.patience`).
+"""
+
+from collections.abc import Sequence
+from functools import partial
+from operator import attrgetter
+from time import perf_counter_ns
+
+from msgspec.structs import asdict
+
+from cqs.api import patience
+from cqs.api.actions import parameters
+from cqs.api.actions.message_attributes import AttributeFilter, name_system_attributes, system_attributes, to_wire
+from cqs.api.call import MESSAGES_MAX, PARKED, Call, Group, Outcome, Verb
+from cqs.api.invocations import identify_receives, read_attempt
+from cqs.api.request import HELD, read_held_ms
+from cqs.errors import CqsError
+from cqs.model import digests, ids
+from cqs.model.limits import EXPLAIN_EMPTY, REQUIRE_LEASE
+from cqs.model.queue import Queue
+from cqs.service import held_back, receive
+from cqs.service.receive import Delivery, ReceiveRequest
+from cqs.shapes.messages import HeldBackResult, Message, ReceiveMessageRequest, ReceiveMessageResult
+
+_NOTHING = ReceiveMessageResult(messages=[])
+
+
+def divide(queue: Queue, calls: list[Call]) -> list[Group[Queue]]:
+    """Makes groups of equal requests, which ask for MESSAGES_MAX messages at most. A receive that can't share a poll
+    (`cqs.service.receive`), or of whose wait a part has passed, is a group by itself."""
+    first, equal, groups = calls[0], [], []
+    is_new, is_pop = first.polled_s is None, first.action == "PopMessages"
+    if is_new and is_pop:
+        for call in calls:
+            call.given = ReceiveMessageRequest(**asdict(call.given))
+    given, is_identified = first.given, is_new and first.engine.tuning.is_retry_dedup_on
+    has_attempt_id = queue.settings.is_fifo and given.receive_request_attempt_id
+    is_shared = not (is_pop or queue.is_single_delivery or queue.layout or has_attempt_id)
+    for call in calls:
+        if is_identified:
+            call.call_id, call.attempt = read_attempt(call.head)
+        request = call.request
+        is_equal = request.body == first.request.body and request.target == first.request.target
+        is_special = call.is_alone or call.attempt > 1 or call.waited_ms or HELD in call.head
+        if is_shared and is_equal and call.given == given and not is_special:
+            equal.append(call)
+        else:
+            groups.append(Group(queue, [call]))
+    size = max(1, MESSAGES_MAX // (given.max_number_of_messages or 1))
+    return [Group(queue, equal[start : start + size]) for start in range(0, len(equal), size)] + groups
+
+
+async def serve(groups: list[Group[Queue]]) -> Sequence[Outcome]:
+    """Polls once for the calls, and parks those that are to go on. Raises InvalidParameterValue."""
+    (group,) = groups
+    queue, first = group.target, group.calls[0]
+    engine, request = first.engine, _parse(first, queue)
+    group.permit = request.permit
+    if first.wait is None and not _prepare(group):
+        return []
+    calls = group.calls
+    try:
+        found = await (receive.resume_all if first.wait else receive.receive_all)(engine, queue, request, calls)
+    except CqsError as error:
+        return [_meet_error(call, queue, request, error) for call in calls]
+    deliveries = [one for share in found if type(share) is list for one in share]
+    messages, end = _to_messages(first.given, deliveries) if deliveries else [], 0
+    outcomes: list[Outcome] = []
+    for call, share in zip(calls, found, strict=True):
+        if not isinstance(share, list):
+            outcomes.append(share or PARKED)
+        elif share:
+            start, end = end, end + len(share)
+            call.deliveries, call.held_up_by = share, None
+            call.undelivered = partial(receive.release, engine, queue, share, request.attempt_id)
+            if engine.consumers is not None:
+                _count(call, queue, is_empty=False)
+            outcomes.append(ReceiveMessageResult(messages=messages[start:end]))
+        else:
+            outcomes.append(_end_empty(call, queue))
+    return outcomes
+
+
+def _parse(call: Call, queue: Queue) -> ReceiveRequest:
+    """Converts the parameters of a receive into the service's request. Raises InvalidParameterValue."""
+    given, caller = call.given, call.caller
+    count, visibility_ms, wait_ms = parameters.read_receive(
+        given.max_number_of_messages, given.visibility_timeout, given.wait_time_seconds
+    )
+    if call.waited_ms or HELD in call.head:  # The client's timeout has been running.
+        wait_ms = max(0, _get_wait_ms(call, queue) - call.waited_ms)
+    return ReceiveRequest(
+        count_max=count,
+        visibility_ms=visibility_ms,
+        wait_ms=wait_ms,
+        attempt_id=(given.receive_request_attempt_id or "") if queue.settings.is_fifo else "",
+        receiver_id=caller.sender_id,
+        account=caller.account,
+        is_pop=call.action == "PopMessages",
+        needs_lease=REQUIRE_LEASE in (given.message_attribute_names or ()),
+        permit=call.executor.admission.create_permit(caller.account, call.operation.action, given),
+        reserves_late=call.engine.cluster.router is not None,
+    )
+
+
+def _prepare(group: Group[Queue]) -> bool:
+    """Ends the receives whose clients are gone, and gives the others what they need to be resumed and retried. Returns
+    whether any is left."""
+    first = group.calls[0]
+    now_s, call_ids = first.engine.clock.monotonic_s(), [call.call_id for call in group.calls]
+    invocations = identify_receives(first.request, call_ids, first.caller, first.attempt)
+    for call, invocation in zip(group.calls, invocations, strict=True):
+        call.target, call.invocation = group.target, invocation
+        if call.polled_s is None:
+            call.polled_s = now_s
+        if not call.client.is_client_there():
+            group.end(call, _NOTHING)
+    return bool(group.calls)
+
+
+def _get_wait_ms(call: Call, queue: Queue) -> int:
+    """Returns how long the receive may wait on this server."""
+    given = call.given
+    *_, wait_ms = parameters.read_receive(
+        given.max_number_of_messages, given.visibility_timeout, given.wait_time_seconds
+    )
+    return max(0, (queue.settings.receive_wait_ms if wait_ms is None else wait_ms) - read_held_ms(call.head))
+
+
+def _meet_error(call: Call, queue: Queue, request: ReceiveRequest, error: CqsError) -> Outcome:
+    if failure := patience.find_failure(call, queue, request, error):
+        return failure
+    call.held_up_by = error.with_traceback(None)  # Its frames may hold messages.
+    call.executor.start(call, _wait_for_server(call, queue))
+    return PARKED
+
+
+async def _wait_for_server(call: Call, queue: Queue) -> Outcome:
+    if not await patience.pause(call, queue, _get_wait_ms(call, queue)):
+        return _end_empty(call, queue)
+    call.resume()
+    return PARKED
+
+
+def _end_empty(call: Call, queue: Queue) -> Outcome:
+    if call.engine.consumers is not None:
+        _count(call, queue, is_empty=True)
+    if EXPLAIN_EMPTY in (call.given.message_attribute_names or ()) and call.client.is_client_there():
+        call.executor.start(call, _explain_empty(call, queue))
+        return PARKED
+    return _NOTHING
+
+
+async def _explain_empty(call: Call, queue: Queue) -> Outcome:
+    return HeldBackResult(held_back=await held_back.explain(call.engine, queue) or "")
+
+
+def _count(call: Call, queue: Queue, *, is_empty: bool) -> None:
+    """Tells the journal of a receive that has ended."""
+    assert call.engine.consumers is not None
+    given, took_ms = call.given, (perf_counter_ns() - call.started_ns) // 1_000_000
+    wait_ms = queue.settings.receive_wait_ms if given.wait_time_seconds is None else given.wait_time_seconds * 1_000
+    call.engine.consumers.count(queue, call.action, given.max_number_of_messages or 1, wait_ms, took_ms, is_empty)
+
+
+def _to_messages(request: ReceiveMessageRequest, deliveries: Sequence[Delivery]) -> list[Message]:
+    """Converts deliveries to their wire form, with the attributes that the request names."""
+    is_asked = request.attribute_names or request.message_system_attribute_names
+    wanted_system = name_system_attributes(request) if is_asked else None
+    wanted = AttributeFilter(request.message_attribute_names) if request.message_attribute_names else None
+    address_texts = ids.texts_of([delivery.message.address for delivery in deliveries])
+    messages = []
+    for delivery, address_text in zip(deliveries, address_texts, strict=True):
+        stored = delivery.message
+        chosen = wanted.select(stored.attributes) if wanted is not None and stored.attributes else ()
+        message = Message(
+            message_id=stored.moved_id or address_text,
+            receipt_handle=delivery.handle,
+            md5_of_body=(stored.md5 or digests.raw_of_body(stored.body)).hex(),
+            body=stored.body,
+            attributes=_select_system_attributes(delivery, wanted_system) if wanted_system else {},
+            md5_of_message_attributes=digests.of_attributes(chosen) if chosen else "",
+            message_attributes=to_wire(chosen) if chosen else {},
+        )
+        messages.append(message)
+    return messages
+
+
+def _select_system_attributes(delivery: Delivery, wanted: frozenset[str]) -> dict[str, str]:
+    received = delivery.received
+    known = system_attributes(delivery.message, received.receive_count, received.first_receive_ms)
+    return {name: value for name, value in known.items() if name in wanted}
+
+
+RECEIVE = Verb(attrgetter("queue_url", "max_number_of_messages", "wait_time_seconds"), divide, serve)

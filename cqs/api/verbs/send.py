@@ -1,0 +1,207 @@
+"""Serves SendMessage and SendMessageBatch."""
+
+from collections.abc import Iterator, Sequence
+from functools import partial
+from operator import attrgetter
+from typing import NamedTuple
+
+from cqs.api.actions import parameters
+from cqs.api.actions.message_attributes import TRACE_ID, find_trace_header, parse_attributes, parse_trace_header
+from cqs.api.call import LARGE_BYTES, MESSAGES_MAX, Call, Group, Outcome, Verb
+from cqs.api.invocations import identify_messages, read_attempt
+from cqs.errors import NO_DEDUP_ID, BatchRequestTooLong, InvalidParameterValue, MissingParameter, SqsError
+from cqs.model import limits
+from cqs.model.invocation import Invocation
+from cqs.model.message import format_sequence
+from cqs.model.queue import Queue
+from cqs.service import send
+from cqs.service.message_rules import MessageInput, size_of
+from cqs.service.pools.rules import KEY
+from cqs.service.send import Sent
+from cqs.shapes.batches import (
+    BatchResultErrorEntry,
+    SendMessageBatchRequestEntry,
+    SendMessageBatchResult,
+    SendMessageBatchResultEntry,
+)
+from cqs.shapes.messages import SendMessageRequest, SendMessageResult
+from cqs.shapes.pools import SentEntry, SentResult
+
+type _Entry = SendMessageRequest | SendMessageBatchRequestEntry
+
+
+class _Batch(NamedTuple):
+    """Holds a batch whose entries were read. `checked` has each parsed entry with its message, or the error of the rule
+    that it violates. `failed` has the entries that could not be parsed."""
+
+    checked: list[tuple[SendMessageBatchRequestEntry, MessageInput | SqsError]]
+    failed: list[BatchResultErrorEntry]
+
+
+def divide(queue: Queue, calls: list[Call]) -> list[Group[Queue]]:
+    """Makes a group for each producer of a sharded queue, and otherwise one. A large request is a group by itself, and
+    so is a send that may wait: a retry for its other attempts, a send with a pool's key for another sender, and in a
+    cluster a FIFO send for an id that a dead node has reserved."""
+    engine, is_fifo = calls[0].engine, queue.settings.is_fifo
+    is_identified = engine.tuning.is_retry_dedup_on and not is_fifo
+    may_wait = is_fifo and not engine.cluster.is_standalone
+    by_producer: dict[str, list[Call]] = {}
+    alone = []
+    for call in calls:
+        if is_identified:
+            call.call_id, call.attempt = read_attempt(call.head)
+        if may_wait or call.attempt > 1 or len(call.request.body) > LARGE_BYTES or (queue.pool and _has_key(call)):
+            alone.append(Group(queue, [call]))
+        else:
+            by_producer.setdefault("" if queue.layout is None else call.name_producer(queue), []).append(call)
+    is_bounded = queue.flow is not None and queue.flow.messages_max is not None
+    is_joinable = not is_bounded and send.is_joinable(engine, queue, is_fifo=is_fifo)
+    commit = ("FIFO sends" if is_fifo else "sends") if is_joinable else ""
+    return [Group(queue, own, commit) for own in by_producer.values()] + alone
+
+
+def _has_key(call: Call) -> bool:
+    return any(KEY in (entry.message_attributes or ()) for entry in getattr(call.given, "entries", [call.given]))
+
+
+async def serve(groups: list[Group[Queue]]) -> list[Outcome]:
+    """Checks the messages, and stores those that follow the rules. Raises as `cqs.service.send.send`."""
+    first = groups[0].calls[0]
+    engine, parts, batches = first.engine, [], dict[int, _Batch]()
+    for group in groups:
+        queue, sender_id, inputs = group.target, group.calls[0].caller.sender_id, []
+        for call in group.calls:
+            try:
+                if call.action == "SendMessage":
+                    identities = identify_messages(call.call_id, call.caller, queue.uid, (call.given,), call.attempt)
+                    inputs.append(send.check(engine, queue, _parse(call, queue, call.given, *identities[0])))
+                    continue
+                batch = batches[id(call)] = _read_batch(call, queue)
+            except SqsError as error:
+                group.end(call, error)
+                continue
+            if good := [one for _, one in batch.checked if isinstance(one, MessageInput)]:
+                inputs += good
+            else:
+                group.end(call, _to_batch_result(call, batch, iter(())))
+        if inputs:
+            parts.append((queue, sender_id, inputs))
+    if not parts:
+        return []
+    if groups[0].commit:
+        results = iter(await send.send_all(engine, parts))
+    else:
+        producer = "" if queue.layout is None else first.name_producer(queue)
+        results = iter(await send.send_checked(engine, queue, inputs, sender_id, producer))
+    return [
+        _to_result(call.given, next(results))
+        if call.action == "SendMessage"
+        else _to_batch_result(call, batches[id(call)], results)
+        for group in groups
+        for call in group.calls
+    ]
+
+
+def _parse(call: Call, queue: Queue, entry: _Entry, invocation: Invocation | None, md5: bytes) -> MessageInput:
+    """Converts a send, or an entry of a batch, into the service's input. Raises InvalidParameterValue for errors in the
+    wire format; the service checks the rest."""
+    attributes = parse_attributes(entry.message_attributes) if entry.message_attributes else ()
+    delay_ms = trace_header = None
+    if entry.delay_seconds is not None:
+        delay_ms = parameters.delay_ms(entry.delay_seconds, send.get_delay_s_max(call.engine, queue))
+    if entry.message_system_attributes:
+        trace_header = parse_trace_header(entry.message_system_attributes)
+    elif TRACE_ID in call.head:
+        trace_header = find_trace_header(call.head)
+    return MessageInput(
+        body=entry.message_body,
+        attributes=attributes,
+        delay_ms=delay_ms,
+        trace_header=trace_header,
+        group=entry.message_group_id,
+        dedup_id=entry.message_deduplication_id,
+        md5=md5,
+        invocation=invocation,
+    )
+
+
+def _read_batch(call: Call, queue: Queue) -> _Batch:
+    """Parses and checks the entries of a batch. Raises what fails the whole call: a bad list, too many bytes in all,
+    and on a FIFO queue a missing group or deduplication id."""
+    parameters.check_entries(call.given)
+    entries, batch, size = call.given.entries, _Batch([], []), 0
+    identities = identify_messages(call.call_id, call.caller, queue.uid, entries, call.attempt)
+    for entry, identity in zip(entries, identities, strict=True):
+        if queue.settings.is_fifo:
+            _require_fifo_ids(entry, queue)
+        try:
+            given = _parse(call, queue, entry, *identity)
+        except SqsError as error:
+            batch.failed.append(parameters.failed_entry(entry.id, error))
+            continue
+        if len(call.request.body) > LARGE_BYTES:  # A smaller request can't break the rule.
+            size += size_of(given)
+        try:
+            batch.checked.append((entry, send.check(call.engine, queue, given)))
+        except SqsError as error:
+            batch.checked.append((entry, error.with_traceback(None)))
+    if size > limits.BATCH_SIZE_MAX:
+        raise BatchRequestTooLong(size, limits.BATCH_SIZE_MAX)
+    return batch
+
+
+def _require_fifo_ids(entry: SendMessageBatchRequestEntry, queue: Queue) -> None:
+    if entry.message_group_id is None:
+        raise InvalidParameterValue(str(MissingParameter.named("MessageGroupId")))
+    if entry.message_deduplication_id is None and not queue.settings.is_content_dedup:
+        raise InvalidParameterValue(NO_DEDUP_ID)
+
+
+def _to_result(request: SendMessageRequest, sent: Sent | SqsError) -> Outcome:
+    """Builds the response to a send. Only that of a duplicate has members beyond AWS's."""
+    if not isinstance(sent, Sent):
+        return sent
+    return (partial(SentResult, duplicate=True, job_id=sent.job_id) if sent.is_duplicate else SendMessageResult)(
+        message_id=sent.message_id,
+        md5_of_message_body=sent.md5_of_body,
+        md5_of_message_attributes=sent.md5_of_attributes,
+        md5_of_message_system_attributes=sent.md5_of_system_attributes if request.message_system_attributes else "",
+        sequence_number=format_sequence(sent.sequence) if sent.sequence else "",
+    )
+
+
+def _to_batch_result(call: Call, batch: _Batch, results: Iterator[Sent | SqsError]) -> SendMessageBatchResult:
+    """Takes the results of the batch's messages, and sorts its entries into successful and failed ones."""
+    successful, stored = list[SendMessageBatchResultEntry](), []
+    for entry, checked in batch.checked:
+        sent = checked if isinstance(checked, SqsError) else next(results)
+        if isinstance(sent, SqsError):
+            batch.failed.append(parameters.failed_entry(entry.id, sent))
+            continue
+        stored.append(sent)
+        build = partial(SentEntry, duplicate=True, job_id=sent.job_id) if sent.is_duplicate else None
+        successful.append(
+            (build or SendMessageBatchResultEntry)(
+                id=entry.id,
+                message_id=sent.message_id,
+                md5_of_message_body=sent.md5_of_body,
+                md5_of_message_attributes=sent.md5_of_attributes,
+                md5_of_message_system_attributes=sent.md5_of_system_attributes
+                if entry.message_system_attributes
+                else "",
+                sequence_number=format_sequence(sent.sequence) if sent.sequence else "",
+            )
+        )
+    if stored and call.engine.on_batch is not None:
+        call.engine.on_batch(stored[0].message_id, len(stored), _list_repeatable(stored))
+    return SendMessageBatchResult(successful=successful, failed=batch.failed)
+
+
+def _list_repeatable(stored: Sequence[Sent]) -> str:
+    """Returns the ids of a batch for the journal if it may have duplicates, and otherwise ""."""
+    may_repeat = any(one.sequence or one.is_duplicate for one in stored)
+    return " ".join([one.message_id for one in stored]) if may_repeat else ""
+
+
+SEND = Verb(attrgetter("queue_url"), divide, serve, is_send=True)
+SEND_BATCH = SEND._replace(calls_max=MESSAGES_MAX // limits.BATCH_ENTRIES_MAX)
