@@ -57,4 +57,5 @@ class Mechanism:
         shared = self.shared
         self.clock, self.store, self.scans, self.cache = shared.clock, shared.store, shared.scans, shared.cache
         self.cluster, self.registry, self.waiters = shared.cluster, shared.registry, shared.waiters
+        self.exclusion = shared.cluster.membership.exclusion
         self.listener, self.metrics, self.background = shared.listener, shared.metrics, shared.background

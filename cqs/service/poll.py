@@ -234,7 +234,7 @@ async def _poll_shard(engine: Engine, queue: Queue, request: ReceiveRequest, tak
             may_have_more = await redrive.dead_letter(engine, queue, taken.dead)
             taken = await redrive.stop_at_damage(engine, queue, taken, request.attempt_id)
         else:
-            may_have_more = not taken.received and taken.is_unfinished
+            may_have_more = not taken.received and bool(taken.expired or taken.revealed) and taken.is_unfinished
         if taken.received:
             if late_permit is not None:
                 await _reserve(engine, queue, late_permit, taken.received, request.attempt_id)

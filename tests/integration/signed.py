@@ -2,7 +2,7 @@
 
 alice  operator, bob  operator of another account, probe  read-only, in alice's account
 fast       what boto3 sends by default: plain POSTs
-reference  the same with `Connection: close`, which the fast lane leaves to aiohttp's lane
+reference  the same with `Connection: close`, whose head the general reader parses
 """
 
 import sqlite3

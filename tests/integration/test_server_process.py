@@ -117,7 +117,7 @@ def test_signal_heard_twice_at_once_is_one_request(data: str) -> None:
 
 
 PLAIN, CHUNKED = "Content-Length: 100\r\n\r\n{", "Transfer-Encoding: chunked\r\n\r\n1\r\n{\r\n"
-"""Requests that stop in the middle of their bodies, for the fast lane and for aiohttp's."""
+"""Requests that stop in the middle of their bodies, with a usual head and with another."""
 
 
 def half_a_request(server: Served, rest: str = CHUNKED) -> socket.socket:

@@ -308,6 +308,7 @@ async def test_consumers_go_first_and_a_turn_takes_a_bounded_number_of_sends_fro
     flood = [site.send("q0") for _ in range(10 * SENDS_MAX)]
     quiet, receive = site.send("q1"), site.offer("ReceiveMessage", "q2")
     site.bench.listener.heard.clear()
+    site.appends.reset_mock()
 
     await list_codes([*flood, quiet, receive])
 

@@ -110,7 +110,7 @@ async def test_the_node_that_deletes_counts_the_time_since_another_nodes_receive
     assert [read_times(node, queue)[1] for node in (a, b)] == [(0, 0), (1, 2_000)]
 
 
-async def test_the_fast_path_counts_each_queue_of_a_commit():
+async def test_each_queue_of_a_commit_is_counted():
     bench = await measured_bench(tuning=Tuning(is_local=True))
     site, queues = Site().serve(bench), [await bench.create(name) for name in "ab"]
     for queue in queues:

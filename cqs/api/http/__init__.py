@@ -1,1 +1,1 @@
-"""The HTTP server, its fast path, and its limits on connections and memory."""
+"""The HTTP server, and its limits on connections and memory."""

@@ -92,8 +92,8 @@ class ReadPath(Mechanism):
         the store may be given up for the cache. That happens only once, since a cache that looks ready may refuse every
         take. With `permit`, a take from the store reserves memory for what it finds, and may raise Overloaded. Raises
         Deposed on a node that may not serve."""
-        if refusal := self.cluster.membership.exclusion.refusal:
-            raise Deposed(refusal)
+        if self.exclusion.may_refuse:
+            self.cluster.membership.check_serving()
         shard, guard, marks = shard_of(queue), self.deadlines.guard, self.marks
         if guard.is_watching and guard.look():
             await self.deadlines.correct()
@@ -173,7 +173,7 @@ class ReadPath(Mechanism):
     def check_serving(self) -> None:
         """Checks after a take that this node may still deliver. Raises ServiceUnavailable while a node with another
         cache serves, or may."""
-        if refusal := self.cluster.membership.exclusion.refusal:
+        if self.exclusion.may_refuse and (refusal := self.exclusion.refusal):
             raise ServiceUnavailable(refusal)
 
     async def wait_for_more(self, queue: Queue, taken: Taken) -> bool:

@@ -53,8 +53,8 @@ class WritePath(Mechanism):
 
     def allocate_addresses(self, queue: Queue, count: int) -> list[int]:
         """Returns addresses for new messages. Raises ServiceUnavailable if this node may not accept messages."""
-        if refusal := self.cluster.membership.exclusion.refusal:
-            raise Deposed(refusal)
+        if self.exclusion.may_refuse:
+            self.cluster.membership.check_serving()
         return self.shared.addresses.take(count, self.store.partition_count, queue.storage_id)
 
     def append(self, queue: Queue, messages: Sequence[Message]) -> Awaitable[None]:

@@ -452,7 +452,7 @@ def test_times_are_written_as_clients_write_them() -> None:
 
 
 def head_of(raw: Raw) -> Head:
-    """As the fast path hands it over."""
+    """As a connection hands over a usual request."""
     return {name.lower(): value for name, value in raw.headers}
 
 
