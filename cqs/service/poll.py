@@ -250,7 +250,7 @@ async def _poll_shard(engine: Engine, queue: Queue, request: ReceiveRequest, tak
             return polled if turns is None else msgspec.structs.replace(polled, turns=turns, superseded=superseded)
         if superseded:
             return Polled([], turns=turns, superseded=superseded)
-        if not (taken.received or may_have_more or (taken.is_low and await read_path.wait_for_more(queue, taken))):
+        if not (taken.received or may_have_more or await read_path.wait_for_more(queue, taken)):
             return _report_nothing(take, taken)
     return Polled([])
 

@@ -97,8 +97,8 @@ class ReadPath(Mechanism):
         shard, guard, marks = shard_of(queue), self.deadlines.guard, self.marks
         if guard.is_watching and guard.look():
             await self.deadlines.correct()
-        if self.idle.active is not None and shard not in self.idle.active:
-            return Taken(received=[])
+        if self.idle.active is not None and shard not in self.idle.active and not request.retry:
+            return Taken(received=[])  # The cache must learn of a retry, so that its first attempt takes nothing.
         if marks and marks.is_outdated():
             await marks.catch_up()
             self.cluster.membership.check_serving()
