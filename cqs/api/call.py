@@ -50,7 +50,7 @@ class Serving(Protocol):
         """Answers the calls of one action, except the parked ones."""
 
 
-class Call(Context, gc=True):
+class Call(Context, gc=False):
     """Holds one API request from its arrival to its answer. It is the `Context` of its action, and for a receive the
     `cqs.service.wait.Receiver`. `action` is "" and `given`, the input, is None until the request is decoded."""
 
@@ -58,10 +58,10 @@ class Call(Context, gc=True):
     family: Any
     codec: Any
     started_ns: int
-    variables: Variables
-    """The context variables of its connection, or of its trace."""
     operation: Any = None
     given: Any = None
+    variables: Variables | None = None
+    """The context variables of its trace, if calls are traced."""
     target: Queue | None = None
     """Its queue, if the call was parked after that had been found and authorized."""
     stage: Hashable = None
@@ -101,7 +101,7 @@ class Call(Context, gc=True):
         self.executor.resume(self)
 
 
-class Group[Target](msgspec.Struct):
+class Group[Target](msgspec.Struct, gc=False):
     """Holds calls of one caller and action for one queue or topic, which are authorized, admitted and served as one."""
 
     target: Target

@@ -8,7 +8,6 @@ Everything after decoding is the same for all protocols. Any failure on the way 
 """
 
 from collections.abc import Awaitable, Callable
-from contextvars import copy_context
 from functools import partial
 from time import perf_counter_ns
 from typing import Protocol
@@ -16,7 +15,7 @@ from typing import Protocol
 from cqs.api.admission import Admission
 from cqs.api.auth.access import Access
 from cqs.api.auth.authenticator import Proxies
-from cqs.api.auth.cors import BROWSER_FIELDS, Origins
+from cqs.api.auth.cors import FETCH_SITE, ORIGIN, Origins
 from cqs.api.auth.refusal_log import RefusalLog
 from cqs.api.call import LARGE_BYTES, PARKED, Call, Outcome
 from cqs.api.error_replies import ErrorReplies
@@ -132,7 +131,7 @@ class Dispatcher:
             if len(request.body) > LARGE_BYTES:
                 self.executor.start(call, self._decode_large(call))
             else:
-                self._begin(call, *call.codec.read(request, call.head))
+                self._begin(call, call.codec.read(request, call.head))
         except KeysOutdated:
             self.executor.start(call, self._authenticate_later(call))
         except Exception as error:
@@ -152,14 +151,14 @@ class Dispatcher:
         executor, client = self.executor, request.client
         return Call(
             self.engine, self.access, self._base_urls, "", _ANONYMOUS, head, client, request, self._proxies, None,
-            executor, family, codec, executor.turn_ns or perf_counter_ns(), copy_context(),
+            executor, family, codec, executor.turn_ns or perf_counter_ns(),
         )  # fmt: skip
 
     def _authenticate(self, call: Call) -> None:
         """Runs the checks that need no decoded body: origin, method, whether this server serves, signature and rate
         limit. Sets the call's caller."""
         request, head = call.request, call.head
-        if request.method != b"POST" or not head.keys().isdisjoint(BROWSER_FIELDS):
+        if request.method != b"POST" or ORIGIN in head or FETCH_SITE in head:
             self.origins.check(head, request.method)
             if request.method not in (b"POST", b"GET"):
                 raise MethodNotAllowed
@@ -186,11 +185,12 @@ class Dispatcher:
         return await self._decode_large(call)
 
     async def _decode_large(self, call: Call) -> Outcome:
-        self._begin(call, *await read_large(call.codec, call.request, call.head))
+        self._begin(call, await read_large(call.codec, call.request, call.head))
         return PARKED
 
-    def _begin(self, call: Call, operation: Operation, given: Shape) -> None:
-        call.operation, call.action, call.given = operation, operation.name, given
+    def _begin(self, call: Call, decoded: tuple[Operation, Shape]) -> None:
+        operation, call.given = decoded
+        call.operation, call.action = operation, operation.name
         if call.caller is _ANONYMOUS and operation.action.resource != "token":  # The request named two actions.
             raise MissingAuthenticationToken
         self.executor.add(call)

@@ -19,7 +19,7 @@ bounded number of sends, from each queue in rotation.
 import asyncio
 from collections import defaultdict
 from collections.abc import Coroutine, Hashable, Iterable, Sequence
-from contextvars import Context as Variables
+from contextvars import copy_context
 from itertools import repeat
 from time import perf_counter_ns
 from typing import Any
@@ -47,6 +47,7 @@ class Executor:
         self.admission, self._replies = admission, replies
         self._consumers: defaultdict[Hashable, list[Call]] = defaultdict(list)
         self._sends: defaultdict[Hashable, list[Call]] = defaultdict(list)
+        self._variables = copy_context()
         self.turn_ns = 0
         """When the next turn was scheduled, or 0 if none is."""
         self.is_traced = False
@@ -60,12 +61,13 @@ class Executor:
         if type(verb) is not Verb:
             self.start(call, self._act(call))
         elif self.is_traced:
+            call.variables = copy_context() if call.variables is None else call.variables
             asyncio.get_running_loop().call_soon(self._serve, [[call]], context=call.variables)
         else:
             key = call.action, id(call.caller), verb.key(call.given), call.stage
             (self._sends if verb.is_send else self._consumers)[key].append(call)
             if not self.turn_ns:
-                self._schedule_turn(call.variables)
+                self._schedule_turn(is_new=call.stage is None)
 
     def resume(self, call: Call) -> None:
         call.stage = call.target and call.target.uid, call.polled_s is None, call.wait is None, call.permit is None
@@ -79,11 +81,13 @@ class Executor:
     def answer(self, calls: Sequence[Call], outcomes: Iterable[Outcome]) -> None:
         self._replies.answer(calls, outcomes)
 
-    def _schedule_turn(self, variables: Variables) -> None:
-        """The turn gets the context variables of a call. Those of a background loop that has woken a receive would give
-        the turn's requests to the store a low priority."""
+    def _schedule_turn(self, *, is_new: bool) -> None:
+        """The turn gets the context variables of a new call. Those of a background loop that has woken a receive would
+        give the turn's requests to the store a low priority."""
         self.turn_ns = perf_counter_ns()
-        asyncio.get_running_loop().call_soon(self._run_turn, context=variables)
+        if is_new:
+            self._variables = copy_context()
+        asyncio.get_running_loop().call_soon(self._run_turn, context=self._variables)
 
     def _run_turn(self) -> None:
         consumers, sends, self.turn_ns = list(self._consumers.values()), self._sends, 0
@@ -100,7 +104,7 @@ class Executor:
             count += len(calls) * MESSAGES_MAX // calls_max
         if taken:
             if sends and not self.turn_ns:
-                self._schedule_turn(taken[0][0].variables)
+                self._schedule_turn(is_new=False)
             self._serve(taken)
 
     def _serve(self, lines: list[list[Call]]) -> None:

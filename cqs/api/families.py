@@ -9,7 +9,7 @@ from cqs.api.errors import WireError, to_sns_error, to_wire_error
 from cqs.api.operations import BY_TARGET, EXTENDED, TARGET_PREFIX
 from cqs.api.protocol.codec import Codec
 from cqs.api.protocol.elasticmq import StatisticsCodec, is_for_statistics
-from cqs.api.protocol.json import JsonCodec
+from cqs.api.protocol.json import CONTENT_TYPE, JsonCodec
 from cqs.api.protocol.localstack import JsonPeekCodec, QueryPeekCodec, is_for_peek
 from cqs.api.protocol.query import QueryCodec
 from cqs.api.protocol.sns import SnsCodec, find_word, is_for_sns
@@ -18,11 +18,10 @@ from cqs.api.request import Head, Request
 from cqs.errors import SqsError
 
 _TARGET = TARGET_PREFIX.encode()
-_JSON = {
-    (is_strict, is_query_mode): JsonCodec(is_query_mode=is_query_mode, by_target=BY_TARGET if is_strict else EXTENDED)
-    for is_strict in (False, True)
-    for is_query_mode in (False, True)
-}
+_JSON = [
+    [JsonCodec(is_query_mode=is_on, by_target=table) for is_on in (False, True)] for table in (EXTENDED, BY_TARGET)
+]
+"""By whether the server is strict, and whether the client has set x-amzn-query-mode."""
 _QUERY, _QUERY_AS_JSON = QueryCodec(is_json=False), QueryCodec(is_json=True)
 _STATISTICS = StatisticsCodec()
 _SNS = {is_json: SnsCodec(is_json=is_json) for is_json in (False, True)}
@@ -58,7 +57,7 @@ def _find_sqs_codec(request: Request, head: Head, is_strict: bool) -> Codec | No
         is_query_mode = head.get(b"x-amzn-query-mode", b"").lower() == b"true"
         if is_peek:
             return JsonPeekCodec(is_query_mode=is_query_mode, is_strict=is_strict)
-        return _JSON[is_strict, is_query_mode]
+        return _JSON[is_strict][is_query_mode]
     if is_peek:
         return QueryPeekCodec(is_json=_accepts_json(head), is_strict=is_strict)
     return _STATISTICS if request.method == b"GET" and is_for_statistics(request) else None
@@ -123,6 +122,8 @@ DEFAULT = SQS
 def negotiate(request: Request, head: Head, is_strict: bool) -> tuple[Family, Codec]:
     """Returns the API that a request is for, and the codec of its protocol. A request that no family recognizes is read
     as a form for SQS."""
+    if request.target == b"/" and request.method == b"POST" and head.get(b"content-type") == CONTENT_TYPE:
+        return SQS, _JSON[is_strict][head.get(b"x-amzn-query-mode", b"").lower() == b"true"]
     for family in FAMILIES:
         codec = family.find_codec(request, head, is_strict)
         if codec is not None:

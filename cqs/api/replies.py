@@ -12,7 +12,7 @@ from typing import NamedTuple
 import structlog
 
 from cqs.api.admission import Admission
-from cqs.api.auth.cors import Origins
+from cqs.api.auth.cors import ORIGIN, Origins
 from cqs.api.call import PARKED, Call, Outcome
 from cqs.api.error_replies import ErrorReplies, is_all_or_nothing
 from cqs.api.protocol.codec import REQUEST_ID
@@ -22,6 +22,7 @@ from cqs.errors import CqsError, Deposed, NotServing, Overloaded, ServiceUnavail
 from cqs.model.action_table import ACTIONS
 from cqs.service.engine import Engine
 from cqs.service.receive import drop_contents
+from cqs.shapes.shape import Shape
 from cqs.util.aio import run_eagerly
 from cqs.util.fair_semaphore import Permit
 
@@ -59,12 +60,12 @@ class Replies:
     def answer(self, calls: Sequence[Call], outcomes: Iterable[Outcome]) -> int:
         """Answers calls of one action, except the parked ones, and returns how many have succeeded. It takes one
         outcome for each call, and leaves any further ones."""
-        starts_ns = []
-        for call, outcome in zip(calls, outcomes, strict=False):
-            if outcome is PARKED:
-                continue
-            if isinstance(outcome, Exception):
-                self.fail(call, outcome)
+        starts_ns, outcomes = [], iter(outcomes)
+        for call in calls:
+            outcome = next(outcomes)
+            if not (outcome is None or isinstance(outcome, Shape)):
+                if outcome is not PARKED:
+                    self.fail(call, outcome)
                 continue
             request_id, head = self._next_id(), call.head
             try:
@@ -78,7 +79,7 @@ class Replies:
                 self._report_held_up(call, call.held_up_by, reply, request_id)
             if VIEW in head and self._view is not None:
                 reply.headers.append((b"X-CQS-View", self._view.get()))
-            if self._is_logging or b"origin" in head:
+            if self._is_logging or ORIGIN in head:
                 self._complete(call, reply, request_id)
             starts_ns.append(call.started_ns)
             call.client.answer(reply)

@@ -1,5 +1,5 @@
-"""The request and reply that pass between the HTTP server and the dispatcher. Both are raw bytes, so that signatures are
-verified over what was received."""
+"""The request and reply that pass between the HTTP server and the dispatcher. Both are raw bytes, so that signatures
+are verified over what was received."""
 
 import asyncio
 import random

@@ -99,8 +99,8 @@ async def _delete_parts(engine: Engine, parts: Sequence[_Part]) -> list[Errors |
         return results
     currents = await path.delete_all(list(writes.values()))
     took_ns, now_ms = perf_counter_ns() - started_ns, engine.clock.now_ms()
-    for number, current in zip(writes, currents, strict=True):
-        queue, handles, receipts = parts[number]
+    for index, number in enumerate(writes):
+        (queue, handles, receipts), current = parts[number], currents[index]
         if not isinstance(current, Queue):
             results[number] = current
         elif current is not queue and current.storage_id != queue.storage_id:  # purged meanwhile

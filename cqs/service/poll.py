@@ -79,7 +79,7 @@ class Delivery(msgspec.Struct, frozen=True, gc=False):
     shard: int = 0
 
 
-class Polled(msgspec.Struct, frozen=True):
+class Polled(msgspec.Struct, frozen=True, gc=False):
     """Holds the messages that one poll has found. `is_from_store` says that the cache could not be used."""
 
     deliveries: list[Delivery]

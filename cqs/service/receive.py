@@ -176,7 +176,8 @@ def _hand_out(
         shares = list(map(by_turn.get, range(count)))
     if deliveries:
         engine.metrics.unserved.by_uid.pop(queue.uid, None)
-    for one, share in zip(receivers, shares, strict=True):
+    for index, share in enumerate(shares):
+        one = receivers[index]
         if share is None:
             one.resume()
         elif one.wait is not None:

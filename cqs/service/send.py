@@ -156,7 +156,8 @@ async def send_all(engine: Engine, parts: Sequence[Part], *, needs_digests: bool
     """Stores one part, or several whose queues are joinable, in one commit. Returns the results in order; only a pool's
     can be errors. Raises as `send`."""
     started_ns, now_ms, write_path = perf_counter_ns(), engine.clock.now_ms(), engine.coherence.write_path
-    appends, messages = [], list[Message]()
+    appends = []
+    messages: list[Message] = []
     for queue, sender_id, inputs in parts:
         addresses = write_path.allocate_addresses(queue, len(inputs))
         own = _build_messages(queue.settings, inputs, addresses, sender_id, now_ms)

@@ -19,7 +19,6 @@ from typing import Any
 from cqs.util.aio import run_eagerly
 
 ITEMS_MAX = 64
-BYTES_MAX = 1 << 20
 
 _Work = Callable[[Sequence[Any]], Awaitable[object]]
 
@@ -33,19 +32,18 @@ class Coalescer:
         self._open: dict[Hashable, _Group] = {}
 
     async def call[Item, Result](
-        self, key: Hashable, items: Sequence[Item], run: Callable[[Sequence[Item]], Awaitable[Result]], size: int = 0
+        self, key: Hashable, items: Sequence[Item], run: Callable[[Sequence[Item]], Awaitable[Result]]
     ) -> tuple[Result, int]:
         """Runs the items in a batch with those of concurrent calls. Returns the batch's result, and the index at which
         these items begin in it. The `run` of any call with this key may be used. Raises what `run` raises. A run is
-        cancelled only when all its calls are. `size` is the bytes of the items; calls are joined up to BYTES_MAX."""
+        cancelled only when all its calls are."""
         group, loop = self._open.get(key), asyncio.get_running_loop()
-        if group is not None and len(group.items) + len(items) <= self._items_max and group.size + size <= BYTES_MAX:
-            group.size += size
+        if group is not None and len(group.items) + len(items) <= self._items_max:
             start, waiter = len(group.items), loop.create_future()
             group.items.extend(items)
             group.waiters.append(waiter)
         else:
-            group = self._open[key] = _Group(list(items), size)
+            group = self._open[key] = _Group(list(items))
             try:
                 await asyncio.sleep(0)
             except asyncio.CancelledError:
@@ -78,7 +76,7 @@ class SerialCoalescer:
         """Has the contract of `Coalescer.call`. `run` must not make a call with the same key."""
         line, waiter = self._lines.setdefault(key, deque()), asyncio.get_running_loop().create_future()
         if len(line) < 2 or len(line[-1][0].items) + len(items) > self._items_max:
-            line.append((_Group([], 0), run, copy_context()))
+            line.append((_Group([]), run, copy_context()))
         group = line[-1][0]
         start = len(group.items)
         group.items.extend(items)
@@ -107,11 +105,10 @@ class SerialCoalescer:
 class _Group:
     """The calls that share a run."""
 
-    __slots__ = ("items", "run", "size", "waiters")
+    __slots__ = ("items", "run", "waiters")
 
-    def __init__(self, items: list[Any], size: int) -> None:
+    def __init__(self, items: list[Any]) -> None:
         self.items = items
-        self.size = size
         self.waiters: list[asyncio.Future[Any]] = []
         self.run: asyncio.Task[None] | None = None
 

@@ -131,7 +131,12 @@ async def read_answer(reader: asyncio.StreamReader) -> Answer:
 
 
 async def make_world(
-    *, waits: bool = False, bench: Bench | None = None, is_strict: bool = False, origins: Origins | None = None, admission: Admission | None = None
+    *,
+    waits: bool = False,
+    bench: Bench | None = None,
+    is_strict: bool = False,
+    origins: Origins | None = None,
+    admission: Admission | None = None,
 ) -> ApiHarness:
     bench = bench or await make_bench(tuning=Tuning(is_local=True))
     standard = await bench.create("orders")

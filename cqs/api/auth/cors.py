@@ -21,8 +21,8 @@ from urllib.parse import urlsplit
 from cqs.api.errors import HostRefused, OriginRefused
 from cqs.api.request import Head, Headers
 
-BROWSER_FIELDS = b"origin", b"sec-fetch-site"
-"""A POST that has none of these header fields needs no check."""
+ORIGIN, FETCH_SITE = b"origin", b"sec-fetch-site"
+"""The header fields by which browsers tell of a page. A POST that has neither needs no check."""
 LOCAL = ("http://localhost:*", "http://127.0.0.1:*", "http://[::1]:*")
 _PORT = re.compile(rb":[0-9]*\Z")
 _PRIVATE_NAME = re.compile(
@@ -66,11 +66,11 @@ class Origins:
 
     def check(self, head: Head, method: bytes) -> None:
         """Refuses, with OriginRefused, a request that a browser may have sent for a page that is not listed."""
-        origin = head.get(b"origin")
+        origin = head.get(ORIGIN)
         if origin is not None:
             if not self._is_allowed(origin):
                 raise OriginRefused(origin.decode("latin-1")[:200])
-        elif b"sec-fetch-site" in head and head[b"sec-fetch-site"] != b"none":
+        elif FETCH_SITE in head and head[FETCH_SITE] != b"none":
             raise OriginRefused("")
         elif method == b"GET" and self._unsigned is not Unsigned.NOWHERE:
             self._check_host(head.get(b"host", b"").lower())
@@ -96,7 +96,7 @@ class Origins:
 
     def cors_headers(self, head: Head) -> Headers:
         """Returns the headers that let the page read the answer; none for callers that are not pages, or not listed."""
-        origin = head.get(b"origin")
+        origin = head.get(ORIGIN)
         if origin is None or not self._is_allowed(origin):
             return []
         return [

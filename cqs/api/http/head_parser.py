@@ -45,19 +45,22 @@ _Match = Callable[[bytes, int, int], re.Match[bytes] | None]
 
 
 class HeadParser:
-    """Parses the heads of one connection's simple requests, and remembers the order of their field names."""
+    """Parses the heads of one connection's simple requests, and remembers the order of their field names and the
+    last start."""
 
-    __slots__ = ("_layout", "_limits")
+    __slots__ = ("_layout", "_limits", "_start")
 
     def __init__(self, limits: HttpLimits) -> None:
         self._limits = limits
         self._layout = _NO_LAYOUT
+        self._start: _Start | None = None
 
     def parse(self, raw: bytes) -> RequestHead | None:
         """Returns the head that these bytes begin with. None: it is incomplete, or its request is not simple."""
-        layout, size_max = self._layout, self._limits.header_bytes_max
-        start = layout.separator and _parse_start(layout, raw[: raw.find(layout.separator, 0, _START_BYTES_MAX) + 2])
-        if start and (match := layout.match_rest(raw, start.size, size_max)):
+        layout, start, size_max = self._layout, self._start, self._limits.header_bytes_max
+        if layout.separator and not (start and raw.startswith(start.raw)):
+            start = self._start = _parse_start(layout, raw[: raw.find(layout.separator, 0, _START_BYTES_MAX) + 2])
+        if start and (match := layout.match_rest(raw, len(start.raw), size_max)):
             target, fields, groups = start.target, start.fields.copy(), layout.rest_groups
         elif match := layout.match(raw, 0, size_max) or self._match_any(raw):
             layout = self._layout
@@ -85,7 +88,7 @@ class HeadParser:
         layout = _find_layout(written) if len(written) <= self._limits.headers_max else None
         if layout is None:
             return None
-        self._layout = layout
+        self._layout, self._start = layout, None
         layout.count_use()
         return _compile_any(len(written))(raw, 0, end + len(_HEAD_END))
 
@@ -130,7 +133,7 @@ class _Start(msgspec.Struct, frozen=True, gc=False):
 
     target: bytes
     fields: dict[bytes, bytes]
-    size: int
+    raw: bytes
 
 
 @lru_cache(_STARTS_MAX)
@@ -139,7 +142,7 @@ def _parse_start(layout: _Layout, raw: bytes) -> _Start | None:
     if match is None:
         return None
     parts = match.groups()
-    return _Start(parts[0], dict(zip_longest(layout.names, parts[1:], fillvalue=b"")), len(raw))
+    return _Start(parts[0], dict(zip_longest(layout.names, parts[1:], fillvalue=b"")), raw)
 
 
 _match_nothing: _Match = re.compile(rb"(?!)").match

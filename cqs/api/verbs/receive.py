@@ -32,7 +32,7 @@ _NOTHING = ReceiveMessageResult(messages=[])
 def divide(queue: Queue, calls: list[Call]) -> list[Group[Queue]]:
     """Makes groups of equal requests, which ask for MESSAGES_MAX messages at most. A receive that can't share a poll
     (`cqs.service.receive`), or of whose wait a part has passed, is a group by itself."""
-    first, equal, groups = calls[0], [], []
+    first, equal, groups, alone = calls[0], [], [], []
     is_new, is_pop = first.polled_s is None, first.action == "PopMessages"
     if is_new and is_pop:
         for call in calls:
@@ -46,12 +46,15 @@ def divide(queue: Queue, calls: list[Call]) -> list[Group[Queue]]:
         request = call.request
         is_equal = request.body == first.request.body and request.target == first.request.target
         is_special = call.is_alone or call.attempt > 1 or call.waited_ms or HELD in call.head
-        if is_shared and is_equal and call.given == given and not is_special:
+        if is_shared and is_equal and call.codec is first.codec and not is_special:
             equal.append(call)
         else:
-            groups.append(Group(queue, [call]))
+            alone.append(Group(queue, [call]))
     size = max(1, MESSAGES_MAX // (given.max_number_of_messages or 1))
-    return [Group(queue, equal[start : start + size]) for start in range(0, len(equal), size)] + groups
+    while equal:
+        groups.append(Group(queue, equal[:size]))
+        del equal[:size]
+    return groups + alone
 
 
 async def serve(groups: list[Group[Queue]]) -> Sequence[Outcome]:
@@ -70,7 +73,8 @@ async def serve(groups: list[Group[Queue]]) -> Sequence[Outcome]:
     deliveries = [one for share in found if type(share) is list for one in share]
     messages, end = _to_messages(first.given, deliveries) if deliveries else [], 0
     outcomes: list[Outcome] = []
-    for call, share in zip(calls, found, strict=True):
+    for index, share in enumerate(found):
+        call = calls[index]
         if not isinstance(share, list):
             outcomes.append(share or PARKED)
         elif share:
@@ -113,8 +117,8 @@ def _prepare(group: Group[Queue]) -> bool:
     first = group.calls[0]
     now_s, call_ids = first.engine.clock.monotonic_s(), [call.call_id for call in group.calls]
     invocations = identify_receives(first.request, call_ids, first.caller, first.attempt)
-    for call, invocation in zip(group.calls, invocations, strict=True):
-        call.target, call.invocation = group.target, invocation
+    for index, call in enumerate(group.calls):
+        call.target, call.invocation = group.target, invocations[index]
         if call.polled_s is None:
             call.polled_s = now_s
         if not call.client.is_client_there():
@@ -174,11 +178,11 @@ def _to_messages(request: ReceiveMessageRequest, deliveries: Sequence[Delivery])
     wanted = AttributeFilter(request.message_attribute_names) if request.message_attribute_names else None
     address_texts = ids.texts_of([delivery.message.address for delivery in deliveries])
     messages = []
-    for delivery, address_text in zip(deliveries, address_texts, strict=True):
+    for index, delivery in enumerate(deliveries):
         stored = delivery.message
         chosen = wanted.select(stored.attributes) if wanted is not None and stored.attributes else ()
         message = Message(
-            message_id=stored.moved_id or address_text,
+            message_id=stored.moved_id or address_texts[index],
             receipt_handle=delivery.handle,
             md5_of_body=(stored.md5 or digests.raw_of_body(stored.body)).hex(),
             body=stored.body,

@@ -45,19 +45,23 @@ def divide(queue: Queue, calls: list[Call]) -> list[Group[Queue]]:
     engine, is_fifo = calls[0].engine, queue.settings.is_fifo
     is_identified = engine.tuning.is_retry_dedup_on and not is_fifo
     may_wait = is_fifo and not engine.cluster.is_standalone
-    by_producer: dict[str, list[Call]] = {}
-    alone = []
+    shared, groups = [], []
     for call in calls:
         if is_identified:
             call.call_id, call.attempt = read_attempt(call.head)
         if may_wait or call.attempt > 1 or len(call.request.body) > LARGE_BYTES or (queue.pool and _has_key(call)):
-            alone.append(Group(queue, [call]))
+            groups.append(Group(queue, [call]))
         else:
-            by_producer.setdefault("" if queue.layout is None else call.name_producer(queue), []).append(call)
+            shared.append(call)
+    if queue.layout is not None:
+        by_producer: dict[str, list[Call]] = {}
+        for call in shared:
+            by_producer.setdefault(call.name_producer(queue), []).append(call)
+        return [Group(queue, own) for own in by_producer.values()] + groups
     is_bounded = queue.flow is not None and queue.flow.messages_max is not None
     is_joinable = not is_bounded and send.is_joinable(engine, queue, is_fifo=is_fifo)
     commit = ("FIFO sends" if is_fifo else "sends") if is_joinable else ""
-    return [Group(queue, own, commit) for own in by_producer.values()] + alone
+    return [Group(queue, shared, commit), *groups] if shared else groups
 
 
 def _has_key(call: Call) -> bool:
@@ -67,14 +71,14 @@ def _has_key(call: Call) -> bool:
 async def serve(groups: list[Group[Queue]]) -> list[Outcome]:
     """Checks the messages, and stores those that follow the rules. Raises as `cqs.service.send.send`."""
     first = groups[0].calls[0]
-    engine, parts, batches = first.engine, [], dict[int, _Batch]()
+    engine, parts, batches = first.engine, [], {}
     for group in groups:
         queue, sender_id, inputs = group.target, group.calls[0].caller.sender_id, []
         for call in group.calls:
             try:
                 if call.action == "SendMessage":
-                    identities = identify_messages(call.call_id, call.caller, queue.uid, (call.given,), call.attempt)
-                    inputs.append(send.check(engine, queue, _parse(call, queue, call.given, *identities[0])))
+                    (identity,) = identify_messages(call.call_id, call.caller, queue.uid, (call.given,), call.attempt)
+                    inputs.append(send.check(engine, queue, _parse(call, queue, call.given, identity)))
                     continue
                 batch = batches[id(call)] = _read_batch(call, queue)
             except SqsError as error:
@@ -102,7 +106,7 @@ async def serve(groups: list[Group[Queue]]) -> list[Outcome]:
     ]
 
 
-def _parse(call: Call, queue: Queue, entry: _Entry, invocation: Invocation | None, md5: bytes) -> MessageInput:
+def _parse(call: Call, queue: Queue, entry: _Entry, identity: tuple[Invocation | None, bytes]) -> MessageInput:
     """Converts a send, or an entry of a batch, into the service's input. Raises InvalidParameterValue for errors in the
     wire format; the service checks the rest."""
     attributes = parse_attributes(entry.message_attributes) if entry.message_attributes else ()
@@ -113,16 +117,8 @@ def _parse(call: Call, queue: Queue, entry: _Entry, invocation: Invocation | Non
         trace_header = parse_trace_header(entry.message_system_attributes)
     elif TRACE_ID in call.head:
         trace_header = find_trace_header(call.head)
-    return MessageInput(
-        body=entry.message_body,
-        attributes=attributes,
-        delay_ms=delay_ms,
-        trace_header=trace_header,
-        group=entry.message_group_id,
-        dedup_id=entry.message_deduplication_id,
-        md5=md5,
-        invocation=invocation,
-    )
+    group, dedup_id, (invocation, md5) = entry.message_group_id, entry.message_deduplication_id, identity
+    return MessageInput(entry.message_body, attributes, delay_ms, trace_header, group, dedup_id, md5, invocation)
 
 
 def _read_batch(call: Call, queue: Queue) -> _Batch:
@@ -135,7 +131,7 @@ def _read_batch(call: Call, queue: Queue) -> _Batch:
         if queue.settings.is_fifo:
             _require_fifo_ids(entry, queue)
         try:
-            given = _parse(call, queue, entry, *identity)
+            given = _parse(call, queue, entry, identity)
         except SqsError as error:
             batch.failed.append(parameters.failed_entry(entry.id, error))
             continue

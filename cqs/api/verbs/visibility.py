@@ -32,7 +32,8 @@ def divide(queue: Queue, calls: list[Call]) -> list[Group[Queue]]:
 async def serve(groups: list[Group[Queue]]) -> list[Outcome]:
     """Sets for how long from now the messages stay hidden. Raises as `cqs.service.visibility.change_batch`."""
     (group,) = groups
-    first, changes, batches = group.calls[0], list[tuple[str, int]](), []
+    first, batches = group.calls[0], []
+    changes: list[tuple[str, int]] = []
     engine, is_batch = first.engine, first.action != "ChangeMessageVisibility"
     for call in group.calls:
         try:

@@ -36,7 +36,7 @@ from cqs.coherence.state.dirty_set import DirtySet
 from cqs.coherence.state.fallback_leases import FallbackLeases
 from cqs.coherence.state.idle import IdleQueues
 from cqs.coherence.state.releases import Releases
-from cqs.errors import CacheUnavailable, Deposed, OutcomeUnknown, ServiceUnavailable, StoreUnavailable
+from cqs.errors import CacheUnavailable, OutcomeUnknown, ServiceUnavailable, StoreUnavailable
 from cqs.model.invocation import Invocation
 from cqs.model.queue import Queue
 from cqs.model.sharding.shard import shard_of

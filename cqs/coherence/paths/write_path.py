@@ -26,7 +26,7 @@ from cqs.coherence.shared import Mechanism
 from cqs.coherence.state.dirty_set import DirtySet
 from cqs.coherence.state.epochs import UNKNOWN, Epochs, ObservedEpoch
 from cqs.coherence.state.idle import IdleQueues
-from cqs.errors import CqsError, Deposed, OutcomeUnknown
+from cqs.errors import CqsError, OutcomeUnknown
 from cqs.events import Write
 from cqs.model.message import Message
 from cqs.model.queue import Queue

@@ -1,6 +1,5 @@
 """A Deny in the policy of a queue or topic holds wherever keys are checked, and an administrator can repair it."""
 
-
 import pytest
 
 from cqs.api.auth.authenticator import Proxies

@@ -18,7 +18,7 @@ GIVE_UP_S = 60
 async def test_a_waiting_poll_gets_a_message_once_a_delete_makes_room(
     name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(receive, "POLL_S", 0.01)
+    monkeypatch.setattr("cqs.service.wait.POLL_S", 0.01)
     bench = await make_bench(tuning=Tuning(in_flight_max=1))
     queue = await bench.create(name)
     await bench.send(queue, "one", group="a")
@@ -36,7 +36,7 @@ async def test_a_waiting_poll_gets_a_message_once_a_delete_makes_room(
 
 
 async def test_the_polling_goes_on_after_it_has_served_a_receive_that_never_met_the_limit(monkeypatch):
-    monkeypatch.setattr(receive, "POLL_S", 0.05)
+    monkeypatch.setattr("cqs.service.wait.POLL_S", 0.05)
     bench = await make_bench(tuning=Tuning(in_flight_max=2))
     queue, waiters = await bench.create("orders"), bench.engine.waiters
     first, second, expiring, *others = (
