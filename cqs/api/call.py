@@ -12,7 +12,7 @@ from cqs.api.context import Context
 from cqs.errors import CqsError
 from cqs.model.invocation import Invocation
 from cqs.model.queue import Queue
-from cqs.service.poll import Delivery
+from cqs.service.receive import Delivery, release
 from cqs.service.wait import Wait
 from cqs.shapes.shape import Shape
 from cqs.util.fair_semaphore import Permit
@@ -63,9 +63,9 @@ class Call(Context, gc=False):
     variables: Variables | None = None
     """The context variables of its trace, if calls are traced."""
     target: Queue | None = None
-    """Its queue, if the call was parked after that had been found and authorized."""
+    """Its queue, once that is authorized, if the call is a receive or has been parked."""
     stage: Hashable = None
-    """What a resumed call has behind it. Only calls at the same stage form a group."""
+    """The steps that a resumed call has completed. Only calls at the same stage form a group."""
     call_id: bytes = b""
     """The SDK's id for the call, if its retries are recognized."""
     attempt: int = 1
@@ -81,8 +81,12 @@ class Call(Context, gc=False):
     held_up_by: CqsError | None = None
     """Why it is answered empty although its queue may have messages (`cqs.api.patience`)."""
     deliveries: list[Delivery] | None = None
-    undelivered: Callable[[], Awaitable[None]] | None = None
-    """Gives the `deliveries` back if the answer does not reach the client."""
+
+    def give_back(self) -> Awaitable[None]:
+        """Gives the `deliveries` back, after their answer has not reached the client."""
+        assert self.target is not None and self.deliveries
+        attempt_id = self.given.receive_request_attempt_id if self.target.settings.is_fifo else ""
+        return release(self.engine, self.target, self.deliveries, attempt_id or "")
 
     def is_still_wanted(self, queue: Queue) -> bool:
         """Authorizes the call again after it has waited, and returns whether its client is still there. Raises what a

@@ -9,7 +9,7 @@ are served in groups, once in each turn of the event loop. Any other action is a
 A group is the calls that have arrived from one caller for one action and queue, often a single call. Whatever does not
 depend on the message is done once for a group, and a call has no coroutine and no future of its own.
 
-Writes that need nothing but a local commit share it with those of other queues. Any other group runs by itself, so in a
+With a local store, ordinary writes share a commit with those of other queues. Any other group runs by itself, so in a
 cluster a queue whose Redis server or partition is slow holds up no other.
 
 A consumer waits for each answer, while senders keep coming. So consumers go first in a turn, and the turn then takes a
@@ -31,7 +31,7 @@ from cqs.api.gate import authorize_request
 from cqs.api.http.memory_budget import UNCOUNTED_BYTES
 from cqs.api.protocol.codec import read_large
 from cqs.api.replies import Replies
-from cqs.errors import CqsError
+from cqs.errors import CqsError, QueueDoesNotExist
 from cqs.model.identity import Mode
 from cqs.model.queue import Queue
 from cqs.util.aio import run_eagerly
@@ -119,7 +119,10 @@ class Executor:
                 del calls[verb.calls_max :]
             queue = None
             if first.target is not None:
-                queue = first.engine.registry.of_uid(first.target.uid) or first.target
+                queue = first.engine.registry.of_uid(first.target.uid) or (first.target if first.wait else None)
+                if queue is None:  # A long poll ends its own wait.
+                    self._fail(calls, QueueDoesNotExist())
+                    continue
             elif first.operation.action.resource == "queue" and (queue := self._find_queue(calls)) is None:
                 continue
             try:
@@ -167,7 +170,17 @@ class Executor:
         return PARKED
 
     def _admit(self, group: Group[Any]) -> bool:
-        """Reserves the memory for a group of sends. If that is short, each call is parked, and waits for its own."""
+        """Reserves the memory for a group of sends. If that is short, each call is parked, and waits for its own. A
+        retry always waits in line, so that it stays behind a first attempt which has just got its memory:
+
+            attempt 1                       attempt 2                   without the line
+            ─────────                       ─────────                   ────────────────
+            gets its memory
+                                            gets its memory at once     finds no other attempt, and is stored
+            is resumed
+                                            is resumed
+            is stored                       waits, and finds it         is stored too
+        """
         calls, first = group.calls, group.calls[0]
         row = first.operation.action
         permit = group.permit = self.admission.create_permit(first.caller.account, row, first.given)
@@ -177,7 +190,7 @@ class Executor:
             for call in calls:
                 assert call.permit is not None
                 call.permit.resize(0)
-        elif not permit.try_acquire(size):
+        elif first.attempt > 1 or not permit.try_acquire(size):
             for call in calls:
                 self.start(call, self._wait_in_line(call))
             return False
@@ -185,6 +198,7 @@ class Executor:
 
     async def _wait_in_line(self, call: Call) -> Outcome:
         await self._reserve(call)
+        await asyncio.sleep(0)  # Calls that have got their memory earlier are resumed first.
         call.target = None
         self.resume(call)
         return PARKED

@@ -67,9 +67,9 @@ class Replies:
                 if outcome is not PARKED:
                     self.fail(call, outcome)
                 continue
-            request_id, head = self._next_id(), call.head
+            request_id, head, undelivered = self._next_id(), call.head, call.give_back if call.deliveries else None
             try:
-                reply = call.codec.write_result(call.operation, outcome, request_id, call.undelivered)
+                reply = call.codec.write_result(call.operation, outcome, request_id, undelivered)
             except Exception as error:
                 self.fail(call, error)
                 continue

@@ -136,6 +136,7 @@ class Sampler:
         if len(metrics.depths) > len(uids) or self._samples % SAMPLES_A_HOUSEKEEPING == 0:
             metrics.depths.keep_only(uids)
         self._samples += 1
+        metrics.fold()
         _admit(engine)
         await self._draw()
 
@@ -173,7 +174,6 @@ class Sampler:
     async def _draw(self) -> None:
         engine, metrics = self._engine, self._engine.metrics
         now_ms = engine.clock.now_ms()
-        metrics.fold()
         totals = compute_totals(engine)
         sums = [metrics.queues.total(field) for field in QUEUE_SUMS]
         sums += metrics.calls.totals()

@@ -110,7 +110,7 @@ def poll(
     engine: Engine,
     queue: Queue,
     request: ReceiveRequest,
-    is_wanted: Callable[[], bool],
+    is_wanted: Callable[[Queue], bool],
     *,
     will_wait: bool = False,
     woken_for: int | None = None,
@@ -145,7 +145,7 @@ def poll(
         take = msgspec.structs.replace(
             take, visibility_ms=pop_path.LEASE_MS, receive_count_max=0, request_id="", invocations=()
         )
-        poll_shard = partial(_pop_shard, is_wanted)
+        poll_shard = partial(_pop_shard, partial(is_wanted, queue))
     if queue.paused_until_ms and (paused_ms := queue.paused_until_ms - engine.clock.now_ms()) > 0:
         return _report_paused(paused_ms)
     if is_one_shard:

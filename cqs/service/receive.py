@@ -5,7 +5,8 @@
          └── resume_all ◄── a wake-up, or the end of the wait ──────────────┘
 
 Only a plain queue's receives share a take, in which the cache chooses and hides the messages. If one take were divided
-among them in a FIFO queue, two receivers could get the same group. In a pool, one group would get the turns of others.
+among them in a FIFO queue, two receivers could get the same message group. In a pool, one tenant would get other
+tenants' turns.
 
 A permit reserves memory for the response. Sizes are unknown before the take. A sleeping receive holds no permit.
 
@@ -19,7 +20,6 @@ A permit reserves memory for the response. Sizes are unknown before the take. A 
 
 import asyncio
 from collections.abc import Callable, Sequence
-from functools import partial
 
 from msgspec.structs import replace
 
@@ -129,7 +129,7 @@ async def _look(
         is_cache_only=count > 1 and not engine.tuning.is_local,
         is_waiting=wait is not None,
     )
-    is_wanted = partial(first.is_still_wanted, queue)
+    is_wanted = first.is_still_wanted
     if not will_wait and wait is None:
         polled = await poll(engine, queue, joint, is_wanted)
     else:

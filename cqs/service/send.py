@@ -78,7 +78,7 @@ async def send(engine: Engine, queue: Queue, given: MessageInput, sender_id: str
 
 async def send_copy(engine: Engine, queue: Queue, given: MessageInput, sender_id: str, replaced: int) -> Sent:
     """Sends a copy of a message as `send` does, except that in a pool its key does not make it a duplicate. `replaced`
-    is the address of a message whose key the copy takes over, or 0. Such a copy passes the length limit."""
+    is the address of a message whose key the copy takes over, or 0. Such a copy is exempt from the length limit."""
     message_rules.check_copy(given, queue.settings)
     if is_pool := queue.pool is not None and not engine.tuning.is_strict:
         given = _check_for_pool(engine, queue, given)
@@ -109,7 +109,7 @@ async def send_batch(
 ) -> list[Sent | SqsError]:
     """Sends several messages as `send` does, in one commit for each shard, and returns their results in order. A
     message that violates a rule fails alone. `needs_check` is False for a queue of the server's own, whose messages
-    need not follow SQS's rules. With `may_overfill`, they pass the queue's length limit."""
+    need not follow SQS's rules. With `may_overfill`, they are exempt from the queue's length limit."""
     results: list[Sent | SqsError | None] = []
     good: list[MessageInput] = []
     for given in inputs:

@@ -22,6 +22,7 @@ from cqs.cache.interface import Outcome, Ticket
 from cqs.coherence.paths.lease_path import QueuePurged
 from cqs.coherence.paths.shard_router import call_by_shard
 from cqs.errors import (
+    CqsError,
     InvalidParameterValue,
     OutcomeUnknown,
     ReceiptHandleExpired,
@@ -52,44 +53,52 @@ async def change(engine: Engine, queue: Queue, handle: str, timeout_ms: int, is_
     """Makes the message visible `timeout_ms` from now, or at once for 0. Raises ReceiptHandleIsInvalid,
     ReceiptHandleExpired (gone; FIFO: the lease is over), InvalidParameterValue (over 12 h after the receive),
     QueueDoesNotExist, StoreUnavailable, OutcomeUnknown."""
-    error = (await change_batch(engine, queue, [(handle, timeout_ms)], is_repeat))[0]
+    (error,) = await change_all(engine, queue, [(handle, timeout_ms)], is_repeat)
     if error is not None:
         raise error
 
 
-async def change_batch(
+def find_failure(errors: Sequence[CqsError | None]) -> CqsError | None:
+    """Returns the first of these errors that is the store's, and so fails a whole batch."""
+    return next((one for one in errors if one is not None and not isinstance(one, SqsError)), None)
+
+
+async def change_all(
     engine: Engine, queue: Queue, changes: Sequence[tuple[str, int]], is_repeat: bool = False
-) -> list[SqsError | None]:
+) -> list[CqsError | None]:
     """Changes several timeouts as `change` does, with one durable write for each shard. Returns the error of each, or
-    None. `is_repeat` says that they are an SDK's retries."""
+    None, and raises that of the write. `is_repeat` says that they are an SDK's retries."""
     receipts = [engine.receipts.read(handle, queue.uid) for handle, _ in changes]
     numbers = await engine.coherence.router.locate(queue, receipts)
     wanted = [_Change(handle, receipt, ms, is_repeat) for receipt, (handle, ms) in zip(receipts, changes, strict=True)]
     return await call_by_shard(queue, numbers, wanted, partial(_change_in_shard, engine))
 
 
-async def _change_in_shard(engine: Engine, queue: Queue, changes: Sequence[_Change]) -> list[SqsError | None]:
+async def _change_in_shard(engine: Engine, queue: Queue, changes: Sequence[_Change]) -> list[CqsError | None]:
     now_ms = engine.clock.now_ms()
-    errors: list[SqsError | None] = []
     done: list[tuple[Receipt, int]] = []
     try:
         with reporting_changes(engine, queue, [one.receipt for one in changes if one.receipt], done):
-            failure = None
-            for one, hidden in zip(changes, await _hide_all(engine, queue, changes, now_ms), strict=True):
-                errors.append(hidden if isinstance(hidden, SqsError) else None)
-                if isinstance(hidden, Receipt):
-                    done.append((hidden, now_ms + one.timeout_ms))
-                elif hidden is not None and not isinstance(hidden, SqsError):
-                    failure = failure or hidden
-            if failure is not None:
-                raise failure
+            outcomes = await _hide_all(engine, queue, changes, now_ms)
+            for one, outcome in zip(changes, outcomes, strict=True):
+                if isinstance(outcome, Receipt):
+                    done.append((outcome, now_ms + one.timeout_ms))
+                elif not isinstance(outcome, CqsError | None):
+                    raise outcome
             if done:
                 await engine.coherence.lease_path.store_leases(queue, done)
     except QueuePurged as purged:
         return await _change_in_shard(engine, purged.queue, changes)
-    except StoreBehind as error:  # That would tell the client that nothing has changed, but the cache has.
-        raise OutcomeUnknown(f"The change of visibility may not outlast a loss of the cache. {error}") from error
-    return errors
+    except StoreBehind as error:
+        raise _doubt(error) from error
+    return [_doubt(one) if isinstance(one, CqsError) else None for one in outcomes]
+
+
+def _doubt(error: CqsError) -> CqsError:
+    """Replaces StoreBehind, which would tell the client that nothing has changed, although the cache has."""
+    if isinstance(error, StoreBehind):
+        return OutcomeUnknown(f"The change of visibility may not outlast a loss of the cache. {error}")
+    return error
 
 
 @contextmanager

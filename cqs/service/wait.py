@@ -5,8 +5,8 @@
                              └─────────────────── nothing, and time is left ─────────────────────┘
 
 A wake-up that a receive does not use is passed on. While this node gets no wake-ups, a receive that finds messages also
-wakes the next receive, since there may be more. So does a receive under a limit, whose timer may have been the only
-one.
+wakes the next receive, since there may be more. So does a receive under a limit, since the other waiters may depend on
+its timer.
 """
 
 import asyncio

@@ -20,7 +20,7 @@ from cqs.model.sharding.shard import shard_of
 from cqs.service import queues
 from cqs.util.fair_semaphore import Permit
 from tests.protocol.executor_site import Site, list_codes, park, submit
-from tests.protocol.stalling import stall
+from tests.protocol.stalling import occupy, stall
 from tests.protocol.world import BASE, form_request, headers_of
 from tests.support.waiting import yield_a_while, yield_until
 
@@ -381,6 +381,52 @@ async def test_a_send_gets_the_last_place_if_the_one_that_has_reserved_it_fails(
     may_fail.set()
 
     assert await list_codes([first, second]) == ["ServiceUnavailable", ""]
+
+
+async def test_a_failed_change_of_visibility_fails_no_other_of_its_group():
+    site = await Site().open()
+    await site.bench.send(site.queues[0], "a", "b")
+    failing, good = await site.bench.receive(site.queues[0], count_max=2)
+    lease_path = site.bench.engine.coherence.lease_path
+    hide = lease_path.hide
+
+    async def fail_one(queue, ticket, until_ms):
+        if ticket.address == failing.message.address:
+            raise StoreUnavailable("gone")
+        return await hide(queue, ticket, until_ms)
+
+    lease_path.hide, handles = fail_one, (failing.handle, good.handle, "nonsense")
+    calls = [site.offer("ChangeMessageVisibility", "q0", ReceiptHandle=one, VisibilityTimeout=0) for one in handles]
+
+    assert await list_codes(calls) == ["ServiceUnavailable", "", "ReceiptHandleIsInvalid"]
+    assert await site.bench.bodies(site.queues[0]) == ["b"]
+
+
+@pytest.mark.parametrize("turns", range(4))
+async def test_a_retry_stays_behind_a_first_attempt_that_has_waited_for_memory(turns):
+    site = await Site().open()
+    flood = occupy(site.dispatcher.admission.calls)
+
+    def attempt(number):
+        return site.send("q0", "x", (b"amz-sdk-invocation-id", b"call"), (b"amz-sdk-request", b"attempt=%d" % number))
+
+    first = attempt(1)
+    await yield_until(lambda: site.dispatcher.admission.waiting_count == 1)
+    retry = attempt(2)
+    for _ in range(turns):
+        await asyncio.sleep(0)
+    flood.resize(0)
+
+    assert await list_codes([first, retry]) == ["", ""]
+    assert len(await site.bench.stored(site.queues[0])) == 1
+
+
+async def test_a_receive_is_answered_once_if_the_messages_of_another_cannot_be_converted(monkeypatch):
+    site = await Site().open()
+    await site.bench.send(site.queues[0], "a")
+    monkeypatch.setattr("cqs.api.verbs.receive._to_messages", mock.Mock(side_effect=ValueError))
+
+    assert await list_codes([site.offer("ReceiveMessage", "q0") for _ in range(2)]) == ["ServiceUnavailable", ""]
 
 
 async def test_limited_receives_share_a_take_and_keep_the_limit():

@@ -4,9 +4,9 @@
                   ├─► PAGE: aiohttp (`cqs.api.http.exchange`) ──┤
                   └─► refused ─► LINGERING ─► CLOSING ◄─────────┘
 
-A client that closes its half of the connection still gets the answers to its whole requests (RFC 9112, 9.6). But that
-looks like any close, so its receives stop waiting, and their messages go back instead of being written. No request is
-cancelled because its client has disconnected.
+A client that closes its half of the connection still gets the answers to its whole requests (RFC 9112, 9.6). The
+server can't tell that from a full close, so it ends the client's long polls, and returns their messages to the queue.
+No request is cancelled because its client has disconnected.
 
 There is no timer per request: a connection only records when its state began, and one sweep checks all connections.
 """

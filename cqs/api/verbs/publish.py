@@ -7,6 +7,7 @@ from operator import attrgetter
 from cqs.api.actions import parameters
 from cqs.api.actions.message_attributes import TRACE_ID, find_trace_header, parse_value
 from cqs.api.actions.sns.lookup import find_topic
+from cqs.api.admission import weigh
 from cqs.api.call import LARGE_BYTES, MESSAGES_MAX, PARKED, Call, Group, Outcome, Verb
 from cqs.api.gate import authorize_request
 from cqs.api.invocations import read_attempt, read_invocation
@@ -112,6 +113,9 @@ async def _await_outcome(call: Call, task: asyncio.Task[Result]) -> Outcome:
 
 def _to_outcome(call: Call, published: Result | asyncio.Task[Result]) -> Outcome:
     if isinstance(published, asyncio.Task):
+        row = call.operation.action
+        call.permit = call.executor.admission.create_permit(call.caller.account, row, call.given)
+        call.permit.resize(weigh(row, [call.given], len(call.request.body)))  # That of its group ends now.
         call.executor.start(call, _await_outcome(call, published))
         return PARKED
     if isinstance(published, Exception):

@@ -1,12 +1,11 @@
 """Serves ReceiveMessage, and PopMessages, which deletes the messages before it returns them.
 
 Received messages go back to the queue if the answer can't be delivered. A receive that has waited returns only what its
-caller may still receive at that time. While the server is behind, a receive waits and is answered empty
-(`cqs.api.patience`).
+caller may still receive at that time. While the server is behind, a receive pauses and polls again, and is answered
+empty if its wait ends first (`cqs.api.patience`).
 """
 
 from collections.abc import Sequence
-from functools import partial
 from operator import attrgetter
 from time import perf_counter_ns
 
@@ -31,7 +30,7 @@ _NOTHING = ReceiveMessageResult(messages=[])
 
 def divide(queue: Queue, calls: list[Call]) -> list[Group[Queue]]:
     """Makes groups of equal requests, which ask for MESSAGES_MAX messages at most. A receive that can't share a poll
-    (`cqs.service.receive`), or of whose wait a part has passed, is a group by itself."""
+    (`cqs.service.receive`), or that has used a part of its wait, is a group by itself."""
     first, equal, groups, alone = calls[0], [], [], []
     is_new, is_pop = first.polled_s is None, first.action == "PopMessages"
     if is_new and is_pop:
@@ -71,7 +70,10 @@ async def serve(groups: list[Group[Queue]]) -> Sequence[Outcome]:
     except CqsError as error:
         return [_meet_error(call, queue, request, error) for call in calls]
     deliveries = [one for share in found if type(share) is list for one in share]
-    messages, end = _to_messages(first.given, deliveries) if deliveries else [], 0
+    try:
+        messages, end = _to_messages(first.given, deliveries) if deliveries else [], 0
+    except Exception as error:  # It must not fail the calls that have been resumed.
+        return [PARKED if share is None else error for share in found]
     outcomes: list[Outcome] = []
     for index, share in enumerate(found):
         call = calls[index]
@@ -79,8 +81,7 @@ async def serve(groups: list[Group[Queue]]) -> Sequence[Outcome]:
             outcomes.append(share or PARKED)
         elif share:
             start, end = end, end + len(share)
-            call.deliveries, call.held_up_by = share, None
-            call.undelivered = partial(receive.release, engine, queue, share, request.attempt_id)
+            call.target, call.deliveries, call.held_up_by = queue, share, None
             if engine.consumers is not None:
                 _count(call, queue, is_empty=False)
             outcomes.append(ReceiveMessageResult(messages=messages[start:end]))

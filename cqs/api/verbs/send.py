@@ -40,8 +40,8 @@ class _Batch(NamedTuple):
 
 def divide(queue: Queue, calls: list[Call]) -> list[Group[Queue]]:
     """Makes a group for each producer of a sharded queue, and otherwise one. A large request is a group by itself, and
-    so is a send that may wait: a retry for its other attempts, a send with a pool's key for another sender, and in a
-    cluster a FIFO send for an id that a dead node has reserved."""
+    so is a send that may wait. A retry waits for its other attempts, and a send with a pool's key waits for another
+    sender. In a cluster, a FIFO send waits for an id that a dead node has reserved."""
     engine, is_fifo = calls[0].engine, queue.settings.is_fifo
     is_identified = engine.tuning.is_retry_dedup_on and not is_fifo
     may_wait = is_fifo and not engine.cluster.is_standalone

@@ -2,11 +2,12 @@
 
 from itertools import islice
 from operator import attrgetter
+from typing import cast
 
 from cqs.api.actions import parameters
 from cqs.api.call import MESSAGES_MAX, Call, Group, Outcome, Verb
 from cqs.api.invocations import read_attempt
-from cqs.errors import MissingParameter, SqsError
+from cqs.errors import CqsError, MissingParameter, SqsError
 from cqs.model import limits
 from cqs.model.queue import Queue
 from cqs.service import visibility
@@ -21,16 +22,18 @@ type _Batch = tuple[list[str], list[BatchResultErrorEntry]]
 
 
 def divide(queue: Queue, calls: list[Call]) -> list[Group[Queue]]:
-    """Makes one group, apart from the retries."""
+    """Makes one group, apart from the retries. On a sharded queue each call is a group, since shards fail apart."""
     if calls[0].engine.tuning.is_retry_dedup_on:
         for call in calls:
             call.call_id, call.attempt = read_attempt(call.head)
+    if queue.layout is not None:
+        return [Group(queue, [call]) for call in calls]
     firsts, retries = [one for one in calls if one.attempt == 1], [one for one in calls if one.attempt > 1]
     return [Group(queue, own) for own in (firsts, retries) if own]
 
 
 async def serve(groups: list[Group[Queue]]) -> list[Outcome]:
-    """Sets for how long from now the messages stay hidden. Raises as `cqs.service.visibility.change_batch`."""
+    """Sets for how long from now the messages stay hidden. Raises as `cqs.service.visibility.change_all`."""
     (group,) = groups
     first, batches = group.calls[0], []
     changes: list[tuple[str, int]] = []
@@ -46,7 +49,7 @@ async def serve(groups: list[Group[Queue]]) -> list[Outcome]:
             continue
         if engine.consumers is not None:
             engine.consumers.count(group.target, call.action, len(call.given.entries) if is_batch else 1)
-    errors = await visibility.change_batch(engine, group.target, changes, first.attempt > 1) if changes else []
+    errors = await visibility.change_all(engine, group.target, changes, first.attempt > 1) if changes else []
     if not is_batch:
         return list(errors)
     left = iter(errors)
@@ -68,8 +71,10 @@ def _read_batch(call: Call, changes: list[tuple[str, int]]) -> _Batch:
     return ids, failed
 
 
-def _to_batch_result(batch: _Batch, errors: list[SqsError | None]) -> ChangeMessageVisibilityBatchResult:
-    done, refused = parameters.split_entries(batch[0], errors)
+def _to_batch_result(batch: _Batch, errors: list[CqsError | None]) -> Outcome:
+    if failure := visibility.find_failure(errors):
+        return failure
+    done, refused = parameters.split_entries(batch[0], cast("list[SqsError | None]", errors))
     successful = [ChangeMessageVisibilityBatchResultEntry(id=one) for one in done]
     return ChangeMessageVisibilityBatchResult(successful=successful, failed=batch[1] + refused)
 

@@ -83,7 +83,7 @@ class CacheUpdates(Mechanism):
             if queue.layout is not None:
                 self.waiters.ready_shards.add(queue)
             self.waiters.wake(queue.uid, len(entries), queue.shard)
-        if residency is Residency.ABSENT or (self.idle.active is not None and shard not in self.idle.active):
+        if residency is Residency.ABSENT or (self.idle.active is not None and shard not in self.idle.written):
             self.idle.mark_written(shard)
         if residency is Residency.ABSENT:
             self.filler.start(queue)

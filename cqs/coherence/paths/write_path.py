@@ -1,4 +1,4 @@
-"""Sends and deletes, like every change to a message: the store first, the cache second.
+"""Writes sends and deletes to the store first, and to the cache second, like every change to a message.
 
     store.append ═══► success from here on ──► listener ──► cache.put ──► wake waiters
      durable here

@@ -65,7 +65,7 @@ async def test_a_handle_changes_its_own_shard_and_no_other_queue():
     handles = [one.handle for one in await receive_all(bench, queue)]
 
     assert all(await delete.delete_batch(bench.engine, other, handles))
-    assert await visibility.change_batch(bench.engine, queue, [(handle, 0) for handle in handles]) == [None] * 4
+    assert await visibility.change_all(bench.engine, queue, [(handle, 0) for handle in handles]) == [None] * 4
     assert len(await receive_all(bench, queue)) == 4
 
 
