@@ -76,7 +76,7 @@ def test_certificate_is_changed_on_sighup_while_connections_live(server: Served,
             return serial_of(connection)
 
     def is_answered(connection: ssl.SSLSocket) -> bool:
-        connection.sendall(b"GET /health HTTP/1.1\r\nHost: localhost\r\n\r\n")
+        connection.sendall(b"GET /health?loaded HTTP/1.1\r\nHost: localhost\r\n\r\n")  # An early answer would close.
         return connection.recv(1_000).startswith(b"HTTP/1.1 200 ")
 
     old = serial_now()
