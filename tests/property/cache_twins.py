@@ -55,7 +55,7 @@ class Twins:
         one, two = self.ask(lambda cache: cache.lookup(self.shard, addresses))
         bases = self._bases or (0, 0)
         facts = [[_facts(entry, base) for entry in entries] for entries, base in zip((one, two), bases, strict=True)]
-        assert facts[0] == facts[1]
+        assert facts[0] == facts[1], [pair for pair in zip(*facts, strict=True) if pair[0] != pair[1]]
         return facts[0]
 
     def page(self, state: State, after: int | None, limit: int) -> list[int]:
