@@ -161,9 +161,9 @@ async def test_receives_without_room_take_nothing(world, action, wait_s, monkeyp
     await world.bench.send(world.standard, *map(str, range(450)))
     opened, takes = stall(world.bench.cache, "take")
     crowd = start(world, 45, action, MaxNumberOfMessages=10, WaitTimeSeconds=wait_s)
-    await eventually(lambda: len(takes) + answers.waiting_count == 45)
+    await eventually(lambda: sum(take.count_max for _, take in takes) + 10 * answers.waiting_count == 450)
 
-    assert len(takes) * 10 * MESSAGE_SIZE_MAX <= answers.capacity / 2
+    assert sum(take.count_max for _, take in takes) * MESSAGE_SIZE_MAX <= answers.capacity / 2
     answers.tick()
     opened.set()
 
@@ -187,7 +187,7 @@ async def test_fifo_receives_of_small_messages_all_share_a_commit(world):
     opened, leases = stall(world.bench.store, "lease")
     crowd = start(world, 45, "ReceiveMessage", QueueUrl=FIFO, MaxNumberOfMessages=10)
 
-    await eventually(lambda: len(leases) == 45)
+    await eventually(lambda: sum(len(own) for _, own in leases) == 450)
     opened.set()
     assert count_messages(await crowd) == 450
 
