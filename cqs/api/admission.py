@@ -19,6 +19,7 @@ The budgets bound only memory: the calls that they admit still compete for the C
 """
 
 from collections.abc import Hashable, Sequence
+from typing import TYPE_CHECKING
 
 from cqs.errors import Overloaded
 from cqs.model import limits
@@ -27,6 +28,9 @@ from cqs.service.peek import PAGE_BYTES_MAX
 from cqs.shapes.shape import Shape
 from cqs.store.interface import READ_AT_ONCE
 from cqs.util.fair_semaphore import FairSemaphore, Permit
+
+if TYPE_CHECKING:
+    from cqs.api.call import Call
 
 CALLS_BYTES = 48_000_000
 ENTRY_BYTES = 32_000
@@ -56,13 +60,11 @@ class Admission:
     def waiting_count(self) -> int:
         return self.calls.waiting_count + self.answers.waiting_count
 
-    def create_permit(self, account: str, action: Action, given: Shape) -> Permit:
-        """Returns the call's permit, which holds no bytes yet."""
-        target = (
-            getattr(given, "queue_url", "") or getattr(given, "topic_arn", "") or getattr(given, "target_arn", "") or ""
+    def create_permit(self, account: str, action: Action, target: str) -> Permit:
+        """Returns the permit of a call for the queue or topic of this name. It holds no bytes yet."""
+        return Permit(
+            self.answers if action.admission in ("poll", "page") else self.calls, (account, action.name, target)
         )
-        key = account, action.name, target[-_NAME_LENGTH_MAX:].rpartition("/")[2]
-        return Permit(self.answers if action.admission in ("poll", "page") else self.calls, key)
 
     async def reserve_page(self, key: Hashable) -> Permit:
         """Reserves room to read a page of messages outside the API; the caller releases it. Raises Overloaded."""
@@ -89,11 +91,20 @@ class Admission:
             self._waiting_bytes -= request_bytes
 
 
-def weigh(action: Action, inputs: Sequence[Shape], request_bytes: int) -> int:
-    """Returns the size that the permit of these calls must have before they begin."""
+def name_target(given: Shape) -> str:
+    """Returns the name of the queue or topic that an input is for, unverified; "" if there is none."""
+    target = getattr(given, "queue_url", "") or getattr(given, "topic_arn", "") or getattr(given, "target_arn", "")
+    return (target or "")[-_NAME_LENGTH_MAX:].rpartition("/")[2]
+
+
+def weigh(calls: Sequence[Call]) -> int:
+    """Returns the size that the permit of these calls of one action must have before they begin."""
+    action, size = calls[0].operation.action, 0
     if action.admission == "page":
         return PEEK_BYTES
-    member, count = "publish_batch_request_entries" if action.name == "PublishBatch" else "entries", len(inputs)
-    if hasattr(inputs[0], member):
-        count = sum([min(len(getattr(one, member) or ()), limits.BATCH_ENTRIES_MAX) or 1 for one in inputs])
-    return request_bytes + count * ENTRY_BYTES
+    member = "publish_batch_request_entries" if action.name == "PublishBatch" else "entries"
+    is_batch = member in calls[0].given.__struct_fields__
+    for call in calls:
+        count = min(len(getattr(call.given, member) or ()), limits.BATCH_ENTRIES_MAX) or 1 if is_batch else 1
+        size += len(call.request.body) + count * ENTRY_BYTES
+    return size

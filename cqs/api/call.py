@@ -3,13 +3,14 @@
 from collections.abc import Awaitable, Callable, Coroutine, Hashable, Iterable, Sequence
 from contextvars import Context as Variables
 from enum import Enum
-from typing import Any, NamedTuple, Protocol
+from typing import Any, Protocol
 
 import msgspec
 
 from cqs.api.admission import Admission
 from cqs.api.context import Context
 from cqs.errors import CqsError
+from cqs.model import limits
 from cqs.model.invocation import Invocation
 from cqs.model.queue import Queue
 from cqs.service.receive import Delivery, release
@@ -47,7 +48,7 @@ class Serving(Protocol):
         """Runs the work for one call, and answers the call with what it returns or raises."""
 
     def answer(self, calls: Sequence[Call], outcomes: Iterable[Outcome]) -> None:
-        """Answers the calls of one action, except the parked ones."""
+        """Answers the calls, except the parked ones."""
 
 
 class Call(Context, gc=False):
@@ -122,11 +123,11 @@ class Group[Target](msgspec.Struct, gc=False):
         call.executor.answer([call], [outcome])
 
 
-class Verb(NamedTuple):
+class Verb(msgspec.Struct, frozen=True):
     """Describes an action whose calls are served in groups."""
 
-    key: Callable[[Any], Hashable]
-    """Returns the members of an input in which the calls of a group must agree."""
+    key: Callable[[Call], Hashable]
+    """Returns that in which the calls of a group must agree."""
     divide: Callable[[Any, list[Call]], list[Group[Any]]]
     """Divides such calls for a queue into the groups that can be served together. For a topic it gets None."""
     serve: Callable[[list[Group[Any]]], Awaitable[Sequence[Outcome]]]
@@ -135,3 +136,7 @@ class Verb(NamedTuple):
     calls_max: int = MESSAGES_MAX
     is_send: bool = False
     """Whether it adds messages. Such calls go after those of consumers, and need memory before they begin."""
+
+    def for_batches(self) -> Verb:
+        """Returns the verb of the batch action."""
+        return msgspec.structs.replace(self, calls_max=MESSAGES_MAX // limits.BATCH_ENTRIES_MAX)

@@ -123,10 +123,13 @@ class Dispatcher:
         client's `run` is cancelled. Never raises."""
         call = self._open_call(request)
         try:
-            if request.method == b"OPTIONS":
+            if request.method != b"POST" or ORIGIN in call.head or FETCH_SITE in call.head:
                 self.origins.check(call.head, request.method)
-                self.replies.answer_preflight(call)
-                return
+                if request.method == b"OPTIONS":
+                    self.replies.answer_preflight(call)
+                    return
+                if request.method not in (b"POST", b"GET"):
+                    raise MethodNotAllowed
             self._authenticate(call)
             if len(request.body) > LARGE_BYTES:
                 self.executor.start(call, self._decode_large(call))
@@ -155,29 +158,22 @@ class Dispatcher:
         )  # fmt: skip
 
     def _authenticate(self, call: Call) -> None:
-        """Runs the checks that need no decoded body: origin, method, whether this server serves, signature and rate
-        limit. Sets the call's caller."""
-        request, head = call.request, call.head
-        if request.method != b"POST" or ORIGIN in head or FETCH_SITE in head:
-            self.origins.check(head, request.method)
-            if request.method not in (b"POST", b"GET"):
-                raise MethodNotAllowed
+        """Runs the checks that need no decoded body: whether this server serves, the signature and the rate limit. Sets
+        the call's caller."""
         if self._successor is not None:
-            refusal = self._successor.explain_refusal(self)
-        else:
-            refusal = self._exclusion.refusal if self._exclusion.may_refuse else ""
-        if refusal:
+            if refusal := self._successor.explain_refusal(self):
+                raise NotServing(refusal)
+        elif self._exclusion.may_refuse and (refusal := self._exclusion.refusal):
             raise NotServing(refusal)
         try:
-            caller = self.access.authenticate(request, head, call.family.signing_name)
+            call.caller = self.access.authenticate(call.request, call.head, call.family.signing_name)
         except MissingAuthenticationToken:
-            named = ACTIONS.get(call.codec.find_action(request, head)) if len(request.body) <= UNCOUNTED_BYTES else None
+            is_small = len(call.request.body) <= UNCOUNTED_BYTES
+            named = ACTIONS.get(call.codec.find_action(call.request, call.head)) if is_small else None
             if named is None or named.resource != "token":
                 raise
-            caller = _ANONYMOUS
         if self.rate_limiter is not None:
-            self.rate_limiter.check(caller)
-        call.caller = caller
+            self.rate_limiter.check(call.caller)
 
     async def _authenticate_later(self, call: Call) -> Outcome:
         await self._catch_up()

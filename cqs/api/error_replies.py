@@ -72,16 +72,16 @@ class ErrorReplies:
         reply = call.codec.write_error(entry, text, request_id)
         if isinstance(error, SqsError) and error.hint:
             hint = error.hint.encode(errors="replace")[:HINT_BYTES_MAX]
-            reply.headers.append((b"X-CQS-Hint", quote(hint, _UNQUOTED).encode()))
+            reply.more += ((b"X-CQS-Hint", quote(hint, _UNQUOTED).encode()),)
             if not _is_look_up(error, call.head):
                 self._log_hint(error, request_id, call.action)
         if isinstance(error, NotServing):
-            reply.headers.append(STANDBY)
+            reply.more += (STANDBY,)
         elif entry is UNAVAILABLE:
             self.log_failure(error, request_id, call.action)
         if entry.status in (429, 503):
             wait_s = error.retry_after_s if isinstance(error, RequestThrottled) else RETRY_AFTER_S
-            reply.headers.extend(build_retry_headers(wait_s, call.engine.rng))
+            reply.more += tuple(build_retry_headers(wait_s, call.engine.rng))
         self._admission.shed_count += isinstance(error, Overloaded)
         return entry.query_code, reply
 

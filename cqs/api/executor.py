@@ -25,7 +25,7 @@ from time import perf_counter_ns
 from typing import Any
 
 from cqs.api import urls
-from cqs.api.admission import Admission, weigh
+from cqs.api.admission import Admission, name_target, weigh
 from cqs.api.call import MESSAGES_MAX, PARKED, Call, Group, Outcome, Verb
 from cqs.api.gate import authorize_request
 from cqs.api.http.memory_budget import UNCOUNTED_BYTES
@@ -64,7 +64,7 @@ class Executor:
             call.variables = copy_context() if call.variables is None else call.variables
             asyncio.get_running_loop().call_soon(self._serve, [[call]], context=call.variables)
         else:
-            key = call.action, id(call.caller), verb.key(call.given), call.stage
+            key = call.action, id(call.caller), verb.key(call), call.stage
             (self._sends if verb.is_send else self._consumers)[key].append(call)
             if not self.turn_ns:
                 self._schedule_turn(is_new=call.stage is None)
@@ -110,7 +110,7 @@ class Executor:
     def _serve(self, lines: list[list[Call]]) -> None:
         """Starts the groups of these calls. The calls of each line have the same key."""
         loop = asyncio.get_running_loop()
-        runs: dict[object, list[Group[Any]]] = {}
+        runs: defaultdict[object, list[Group[Any]]] = defaultdict(list)
         for calls in lines:
             first = calls[0]
             verb: Verb = first.operation.act
@@ -132,7 +132,7 @@ class Executor:
                 continue
             for group in groups:
                 if not verb.is_send or self._admit(group):
-                    runs.setdefault(group.commit or id(group), []).append(group)
+                    runs[group.commit or len(runs)].append(group)
         for groups in runs.values():
             task = loop.create_task(self._perform(groups), eager_start=True)
             if not task.done():
@@ -181,10 +181,9 @@ class Executor:
                                             is resumed
             is stored                       waits, and finds it         is stored too
         """
-        calls, first = group.calls, group.calls[0]
-        row = first.operation.action
-        permit = group.permit = self.admission.create_permit(first.caller.account, row, first.given)
-        size = weigh(row, [call.given for call in calls], sum([len(call.request.body) for call in calls]))
+        calls, first, size = group.calls, group.calls[0], weigh(group.calls)
+        name = name_target(first.given) if group.target is None else group.target.name
+        permit = group.permit = self.admission.create_permit(first.caller.account, first.operation.action, name)
         if first.permit is not None:
             permit.resize(size)
             for call in calls:
@@ -206,8 +205,8 @@ class Executor:
     async def _reserve(self, call: Call) -> None:
         """Gives the call its permit. Raises Overloaded if it is shed."""
         row, request_bytes = call.operation.action, len(call.request.body)
-        permit = call.permit = self.admission.create_permit(call.caller.account, row, call.given)
-        size = weigh(row, [call.given], request_bytes)
+        permit = call.permit = self.admission.create_permit(call.caller.account, row, name_target(call.given))
+        size = weigh([call])
         if permit.try_acquire(size):
             return
         if request_bytes <= UNCOUNTED_BYTES:
@@ -219,12 +218,12 @@ class Executor:
 
     async def _perform(self, groups: list[Group[Any]]) -> None:
         try:
-            outcomes = iter(await groups[0].calls[0].operation.act.serve(groups))
+            outcomes = await groups[0].calls[0].operation.act.serve(groups)
         except Exception as error:
             self._fail([call for group in groups for call in group.calls], error)
         else:
-            for group in groups:
-                self.grouped_count += self._replies.answer(group.calls, outcomes)
+            calls = groups[0].calls if len(groups) == 1 else [call for group in groups for call in group.calls]
+            self.grouped_count += self._replies.answer(calls, outcomes)
         finally:
             for group in groups:
                 if group.permit is not None:

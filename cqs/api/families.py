@@ -17,7 +17,7 @@ from cqs.api.protocol.sts import StsCodec, is_for_sts
 from cqs.api.request import Head, Request
 from cqs.errors import SqsError
 
-_TARGET = TARGET_PREFIX.encode()
+_TARGET, _JSON_TYPE = TARGET_PREFIX.encode(), CONTENT_TYPE.encode()
 _JSON = [
     [JsonCodec(is_query_mode=is_on, by_target=table) for is_on in (False, True)] for table in (EXTENDED, BY_TARGET)
 ]
@@ -122,8 +122,9 @@ DEFAULT = SQS
 def negotiate(request: Request, head: Head, is_strict: bool) -> tuple[Family, Codec]:
     """Returns the API that a request is for, and the codec of its protocol. A request that no family recognizes is read
     as a form for SQS."""
-    if request.target == b"/" and request.method == b"POST" and head.get(b"content-type") == CONTENT_TYPE:
-        return SQS, _JSON[is_strict][head.get(b"x-amzn-query-mode", b"").lower() == b"true"]
+    if head.get(b"content-type") == _JSON_TYPE and request.target == b"/" and request.method == b"POST":
+        mode = head.get(b"x-amzn-query-mode")
+        return SQS, _JSON[is_strict][mode == b"true" or (mode is not None and mode.lower() == b"true")]
     for family in FAMILIES:
         codec = family.find_codec(request, head, is_strict)
         if codec is not None:

@@ -11,11 +11,10 @@ from typing import NamedTuple
 
 import structlog
 
-from cqs.api.admission import Admission
+from cqs.api.admission import Admission, name_target
 from cqs.api.auth.cors import ORIGIN, Origins
 from cqs.api.call import PARKED, Call, Outcome
 from cqs.api.error_replies import ErrorReplies, is_all_or_nothing
-from cqs.api.protocol.codec import REQUEST_ID
 from cqs.api.request import SLICE_BYTES, VIEW, Reply, Request, RequestIds
 from cqs.auth.credentials import KeysOutdated
 from cqs.errors import CqsError, Deposed, NotServing, Overloaded, ServiceUnavailable, StoreBehind, StoreUnavailable
@@ -58,42 +57,44 @@ class Replies:
         self.record: Callable[[str, str, int, int], None] = engine.metrics.calls.record
 
     def answer(self, calls: Sequence[Call], outcomes: Iterable[Outcome]) -> int:
-        """Answers calls of one action, except the parked ones, and returns how many have succeeded. It takes one
-        outcome for each call, and leaves any further ones."""
-        starts_ns, outcomes = [], iter(outcomes)
+        """Answers the calls, except the parked ones, and returns how many have succeeded. Neighbours of one action and
+        turn are counted together."""
+        outcomes, last, counted, answered = iter(outcomes), None, 0, 0
         for call in calls:
             outcome = next(outcomes)
-            if not (outcome is None or isinstance(outcome, Shape)):
+            if outcome is not None and not isinstance(outcome, Shape):
                 if outcome is not PARKED:
                     self.fail(call, outcome)
                 continue
-            request_id, head, undelivered = self._next_id(), call.head, call.give_back if call.deliveries else None
             try:
-                reply = call.codec.write_result(call.operation, outcome, request_id, undelivered)
+                reply = call.codec.write_result(call.operation, outcome, self._next_id())
             except Exception as error:
                 self.fail(call, error)
                 continue
+            if call.deliveries:
+                reply.undelivered = call.give_back
+            elif call.held_up_by is not None:
+                self._report_held_up(call, call.held_up_by, reply)
             if len(reply.body) > SLICE_BYTES:
                 self._hold(call, len(reply.body))
-            if call.held_up_by is not None:
-                self._report_held_up(call, call.held_up_by, reply, request_id)
-            if VIEW in head and self._view is not None:
-                reply.headers.append((b"X-CQS-View", self._view.get()))
-            if self._is_logging or ORIGIN in head:
-                self._complete(call, reply, request_id)
-            starts_ns.append(call.started_ns)
+            if VIEW in call.head and self._view is not None:
+                reply.more += ((b"X-CQS-View", self._view.get()),)
+            if self._is_logging or ORIGIN in call.head:
+                self._complete(call, reply)
+            if last is not None and (call.started_ns != last.started_ns or call.action != last.action):
+                self.record(last.action, "", perf_counter_ns() - last.started_ns, answered - counted)
+                counted = answered
+            last, answered = call, answered + 1
             call.client.answer(reply)
-        now_ns = perf_counter_ns()
-        for started_ns in set(starts_ns):
-            self.record(calls[0].action, "", now_ns - started_ns, starts_ns.count(started_ns))
-        return len(starts_ns)
+        if last is not None:
+            self.record(last.action, "", perf_counter_ns() - last.started_ns, answered - counted)
+        return answered
 
     def answer_preflight(self, call: Call) -> None:
         """Tells a browser what its page may send."""
-        request_id = self._next_id()
-        reply = Reply(204, [(REQUEST_ID, request_id.encode()), *self._origins.preflight_headers(call.head)], b"")
+        reply = Reply(204, b"", "", self._next_id(), tuple(self._origins.preflight_headers(call.head)))
         self.record("", "", perf_counter_ns() - call.started_ns, 1)
-        self._complete(call, reply, request_id)
+        self._complete(call, reply)
         call.client.answer(reply)
 
     def fail(self, call: Call, error: Exception) -> None:
@@ -105,12 +106,11 @@ class Replies:
 
     def refuse(self, call: Call, error: Exception) -> Reply:
         """Counts and logs that the call has failed, and returns its reply."""
-        request_id = self._next_id()
         call.action = call.action or call.codec.find_action(call.request, call.head)
-        code, reply = self.errors.build(call, error, request_id)
+        code, reply = self.errors.build(call, error, self._next_id())
         if code:
             self.record(call.action, code, perf_counter_ns() - call.started_ns, 1)
-        self._complete(call, reply, request_id)
+        self._complete(call, reply)
         return reply
 
     async def _pass_on(self, handover: Handover, call: Call, error: Exception) -> None:
@@ -126,26 +126,26 @@ class Replies:
     def _hold(self, call: Call, size: int) -> None:
         """Counts a large answer towards the memory for answers until it is written, and frees the other copy of its
         messages."""
-        key = self._admission.create_permit(call.caller.account, call.operation.action, call.given).key
+        key = self._admission.create_permit(call.caller.account, call.operation.action, name_target(call.given)).key
         permit = Permit(self._admission.answers, key)
         permit.resize(size)
         call.client.hold(permit)
         if call.deliveries:
             drop_contents(call.deliveries)
 
-    def _report_held_up(self, call: Call, cause: CqsError, reply: Reply, request_id: str) -> None:
+    def _report_held_up(self, call: Call, cause: CqsError, reply: Reply) -> None:
         """Counts a receive that is answered empty because the server is behind, and says so in the reply's hint."""
         self._admission.shed_count += 1
-        reply.headers.append(_HELD_UP_HINT)
+        reply.more += (_HELD_UP_HINT,)
         if not isinstance(cause, Overloaded | StoreBehind):
-            self.errors.log_failure(cause, request_id, call.action)
+            self.errors.log_failure(cause, reply.request_id, call.action)
 
-    def _complete(self, call: Call, reply: Reply, request_id: str) -> None:
+    def _complete(self, call: Call, reply: Reply) -> None:
         """Adds the headers that let a web page read the reply, and writes the debug line of the call."""
-        reply.headers.extend(self._origins.cors_headers(call.head))
+        reply.more += tuple(self._origins.cors_headers(call.head))
         if self._is_logging:
             who = {"account": call.caller.account, "peer": call.request.peer}
-            _log.debug("request", request_id=request_id, action=call.action, **who, status=reply.status)
+            _log.debug("request", request_id=reply.request_id, action=call.action, **who, status=reply.status)
 
 
 def _may_pass_on(handover: Handover, error: Exception, action: str) -> bool:

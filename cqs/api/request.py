@@ -3,8 +3,9 @@ are verified over what was received."""
 
 import asyncio
 import random
-from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
-from itertools import count
+from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
+from itertools import count, repeat
+from operator import add
 from typing import Protocol
 
 import msgspec
@@ -24,7 +25,7 @@ its own wait."""
 VIEW = b"x-cqs-view"
 """The header by which a client asks for the version of the cluster's list of nodes."""
 
-Headers = list[tuple[bytes, bytes]]
+Headers = Sequence[tuple[bytes, bytes]]
 Head = Mapping[bytes, bytes]
 """Header values by lower-case name; for a repeated name, the last value."""
 
@@ -105,16 +106,24 @@ class Rest(Protocol):
         """Releases the connection to the other server. Call it once, whether or not all was read."""
 
 
-class Reply(msgspec.Struct, frozen=True, gc=False):
+class Reply(msgspec.Struct, gc=False):
     """Holds an encoded HTTP response. The HTTP server adds Content-Length, Date and Server. If it can't write the
     reply, it awaits `undelivered`, once."""
 
     status: int
-    headers: Headers
     body: bytes
+    content_type: str = ""
+    request_id: str = ""
+    more: tuple[tuple[bytes, bytes], ...] = ()
+    """Further header fields. A forwarded reply has all its fields here."""
     undelivered: Callable[[], Awaitable[None]] | None = None
     rest: Rest | None = None
     """The remainder of a forwarded reply. It follows only a `body` of more than SLICE_BYTES."""
+
+    @property
+    def headers(self) -> Headers:
+        named = (b"x-amzn-RequestId", self.request_id), (b"Content-Type", self.content_type)
+        return [*[(name, value.encode()) for name, value in named if value], *self.more]
 
     @property
     def length(self) -> int:
@@ -200,4 +209,4 @@ class RequestIds:
         number = rng.getrandbits(80)
         start = f"{number >> 48:08x}-{number >> 32 & 0xFFFF:04x}-{number >> 16 & 0xFFFF:04x}-{number & 0xFFFF:04x}"
         numbers = count(_COUNTER_MIN + rng.getrandbits(36))
-        self.next: Callable[[], str] = map(f"{start}-%d".__mod__, numbers).__next__
+        self.next: Callable[[], str] = map(add, repeat(f"{start}-"), map(repr, numbers)).__next__

@@ -30,7 +30,7 @@ class Answered(NamedTuple):
 
 def _reply_with_error(call, error, request_id):
     """Replies with the exception itself, since the wire would hide a bug behind ServiceUnavailable."""
-    return type(error).__name__, Reply(500, [(b"error", error)], b"")
+    return type(error).__name__, Reply(500, b"", more=[(b"error", error)])
 
 
 class Api:
@@ -95,7 +95,7 @@ class Api:
         reply = await self._dispatcher.dispatch(Request(b"POST", b"/", [], body, head=head))
         if reply.status != 200:
             # The collector does not see into a reply, so one that kept the error and its frames would never be freed.
-            raise reply.headers.pop(0)[1]
+            raise reply.more.pop(0)[1]
         return json.loads(reply.body or b"{}")
 
 

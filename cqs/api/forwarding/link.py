@@ -10,7 +10,7 @@ import httptools
 
 from cqs.api.forwarding import handshake
 from cqs.api.forwarding.handshake import Opened, Origin, Purpose
-from cqs.api.request import SLICE_BYTES, STANDBY, Headers, Request, index_headers
+from cqs.api.request import SLICE_BYTES, STANDBY, Request, index_headers
 from cqs.store.interface import PairServer
 from cqs.util.clock import Clock
 
@@ -36,7 +36,7 @@ class Upstream:
         self.idle_since_s = 0.0
         self.status = 0
         """The response's HTTP status, or 0 until its head has arrived."""
-        self.headers: Headers = []
+        self.headers: list[tuple[bytes, bytes]] = []
         """The response's headers that are passed on to the client."""
         self.length: int | None = None
 

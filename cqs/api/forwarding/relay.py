@@ -156,7 +156,7 @@ class Relay:
                 body += part
             else:
                 is_kept = True
-                return Reply(upstream.status, upstream.headers, body, rest=rest)
+                return Reply(upstream.status, body, more=tuple(upstream.headers), rest=rest)
         except OSError as error:
             self._peers.search()
             raise ServiceUnavailable(_IN_DOUBT) from error
@@ -166,7 +166,7 @@ class Relay:
         if upstream.is_refusal:
             link.is_serving = False
             return None
-        return Reply(upstream.status, upstream.headers, body)
+        return Reply(upstream.status, body, more=tuple(upstream.headers))
 
 
 class _Rest:

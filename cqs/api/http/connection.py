@@ -85,18 +85,22 @@ class _State(Enum):
     CLOSING = auto()
 
 
+_IDLE, _CALL = _State.IDLE, _State.CALL
+"""Every call passes these states, and a global is read faster than a member of an enumeration."""
+
+
 class Connection(asyncio.Protocol):
     """Splits one client's input into requests. It has the dispatcher serve the calls of the API, and aiohttp the pages.
     It is the `cqs.api.request.Client` of its requests."""
 
     _transport: asyncio.Transport
     _has_hung_up: Callable[[], object]
+    _parser: HeadParser
 
     def __init__(self, server: Server) -> None:
         self._server = server
         self._loop = asyncio.get_running_loop()
         self._state, self._since_s = _State.IDLE, self._loop.time()
-        self._parser = HeadParser(server.limits)
         self._received = bytearray()
         """What has arrived and is not parsed yet."""
         self._pipelined: Reservation | None = None
@@ -122,6 +126,7 @@ class Connection(asyncio.Protocol):
         self.address = peer[0] if isinstance(peer, tuple) else ""
         self.is_secure = transport.get_extra_info("sslcontext") is not None
         self.is_forwarded = bool(transport.get_extra_info(IS_FORWARDED))
+        self._parser = HeadParser(self._server.limits, self.address, is_secure=self.is_secure)
         if self._server.is_stopping or not self._server.connections.admit(self):
             self._transport.write(FULL)
             self._close()
@@ -129,47 +134,48 @@ class Connection(asyncio.Protocol):
     def data_received(self, data: bytes) -> None:
         """Serves the call that these bytes complete. A usual head, and a small body, need no buffer if each arrives in
         one piece."""
-        head = self._parser.parse(data) if self._state is _State.IDLE else None
-        if head is not None:
-            self._state, self._head, data = _State.BODY, head, data[head.size :]
-            if len(data) != head.length:
-                self._since_s = self._loop.time()
-                if not (data or head.is_continue_expected):
+        parsed = self._parser.parse(data, self) if self._state is _IDLE else None
+        if not isinstance(parsed, Request):
+            if parsed is not None:
+                self._state, self._head, self._since_s = _State.BODY, parsed, self._loop.time()
+                if not ((data := data[parsed.size :]) or parsed.is_continue_expected):
                     return
-        is_body_next = self._state is _State.BODY and self._call_body is None
-        body = data if is_body_next and len(data) == self._head.length <= UNCOUNTED_BYTES else self._collect(data)
-        if body is None:
-            return
-        self._state, head = _State.CALL, self._head
-        fields = None if head.repeats_name else head.fields
-        request = Request(head.method, head.target, head.headers, body, self.address, self, fields, self.is_secure)
-        self._server.site.dispatcher.submit(request)
+            is_body_next = self._state is _State.BODY and self._call_body is None
+            body = data if is_body_next and len(data) == self._head.length <= UNCOUNTED_BYTES else self._collect(data)
+            if body is None:
+                return
+            parsed = self._build_request(body)
+        self._state = _CALL
+        self._server.site.dispatcher.submit(parsed)
 
     def answer(self, reply: Reply) -> None:
         """Writes the reply to the current call, or reports it as undelivered if the client is gone. The next request is
         served in a later iteration of the event loop."""
-        server, option = self._server, self._head.option
+        server, transport = self._server, self._transport
         if server.site.is_shedding() if reply.status != 503 else server.site.cannot_serve(reply):
-            option = CLOSE
-        if option:
-            reply = announce(reply, option)
-            self._is_last |= option == CLOSE
-        is_open = not (self._is_lost or self._transport.is_closing())
+            self._announce(reply, CLOSE)
+        elif self._head.option:
+            self._announce(reply, self._head.option)
+        is_open = not (self._is_lost or transport.is_closing())
         if reply.undelivered is not None and is_open and (self._is_half_closed or self._has_hung_up()):
             self.abort()
             is_open = False
         if len(reply.body) > SLICE_BYTES:
             self.run = run_eagerly(self._answer_in_slices(reply), self._loop)
             return
-        self._since_s = self._loop.time()
+        self._since_s = now_s = self._loop.time()
         if is_open:
-            self._transport.write(server.writer.serialize(reply, self._since_s))
-        if reply.undelivered is not None and (not is_open or self._transport.is_closing()):
+            transport.write(server.writer.serialize(reply, now_s))
+        if reply.undelivered is not None and (not is_open or transport.is_closing()):
             run_eagerly(_report_undelivered(reply.undelivered), self._loop)
         if self._received or self._call_body or self._permit or self._is_last or self._is_full or self._is_half_closed:
             self._finish()
         else:
-            self._state, self._head, self._has_served = _State.IDLE, _NO_HEAD, True
+            self._state, self._head, self._has_served = _IDLE, _NO_HEAD, True
+
+    def _announce(self, reply: Reply, option: bytes) -> None:
+        announce(reply, option)
+        self._is_last |= option == CLOSE
 
     async def _answer_in_slices(self, reply: Reply) -> None:
         try:
@@ -265,7 +271,7 @@ class Connection(asyncio.Protocol):
         body = frame_body(head, server.limits.header_bytes_max, is_decoded=False)
         start = head.raw + body.take(self._received)
         self._state, self._page_body = _State.PAGE, None if body.is_complete else body
-        self._exchange = Exchange(self._describe_request(), server.budget, self._transport, pages, self._end_page)
+        self._exchange = Exchange(self._build_request(b""), server.budget, self._transport, pages, self._end_page)
         self._exchange.feed(start)
 
     def _do_without_router(self) -> None:
@@ -493,11 +499,10 @@ class Connection(asyncio.Protocol):
         if not self._is_lost:
             self._transport.abort()
 
-    def _describe_request(self) -> Request:
-        """Returns the current request without its body."""
+    def _build_request(self, body: bytes) -> Request:
         head = self._head
         fields = None if head.repeats_name else head.fields
-        return Request(head.method, head.target, head.headers, b"", self.address, self, fields, self.is_secure)
+        return Request(head.method, head.target, head.headers, body, self.address, self, fields, self.is_secure)
 
     def _shed(self) -> None:
         self._refuse(RequestShed())
@@ -507,8 +512,9 @@ class Connection(asyncio.Protocol):
         plenty of bad requests."""
         if self._is_open():
             _log.debug("bad request from %s: %s", self.address, type(error).__name__)
-            reply = self._server.site.dispatcher.reject(error, self._describe_request())
-            reply = Reply(reply.status, reply.headers, b"" if self._head.method == b"HEAD" else reply.body)
+            reply = self._server.site.dispatcher.reject(error, self._build_request(b""))
+            if self._head.method == b"HEAD":
+                reply.body = b""
             self._transport.write(self._server.writer.serialize(announce(reply, CLOSE), self._loop.time()))
         self._linger()
 

@@ -35,7 +35,7 @@ class RequestHead(msgspec.Struct, gc=False):
     length: int = 0
     """The number of bytes of the body."""
     is_continue_expected: bool = False
-    headers: Headers = []
+    headers: Headers = ()
     """The fields as they came."""
     repeats_name: bool = False
     is_http_11: bool = True
@@ -77,7 +77,7 @@ class HeadReader:
     def __init__(self, bytes_max: int) -> None:
         """`bytes_max` limits the size of the head. It only bounds what is buffered, and is not checked exactly."""
         target = bytearray()
-        headers: Headers = []
+        headers: list[tuple[bytes, bytes]] = []
         ends: list[None] = []
         self._parser = _Parser(
             on_url=target.extend,

@@ -8,10 +8,13 @@ request, is ignored (RFC 9110, 7.8).
 A client sends the same field names each time. So these are checked once, and then written into a pattern of their own,
 which parses a head in a single pass. Some SDKs also begin each head with the same lines, up to the signature. Such a
 start is parsed only when it is new.
+
+    POST / HTTP/1.1 ┆ Host: … ┆ Authorization: AWS4-HMAC-SHA256 …, Signature=5d67… ┆ Content-Length: 90 ┆
+    └─────────────────────────────── start ─────────────────────────────────┘└────────── rest ──────────┘
 """
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from functools import cache, lru_cache
 from itertools import zip_longest
 
@@ -19,18 +22,21 @@ import msgspec
 
 from cqs.api.http.framing import RequestHead
 from cqs.api.http.limits import HttpLimits
+from cqs.api.http.memory_budget import UNCOUNTED_BYTES
+from cqs.api.request import Client, Head, Request
 
 API_PATH = rb"/|/(?:queue|(?:queue/[a-z0-9-]{1,32}/)?[0-9]{12})/[A-Za-z0-9_.-]{1,80}"
 """The pattern of the paths at which there is no page."""
 _REQUEST_LINE = rb"POST (%b) HTTP/1\.1\r\n" % API_PATH
-_FIELD_LINE = rb"%b: *+([ -~]*+)(?<! )\r\n"
+_VALUE, _LENGTH = rb" *+([ -~]*+)(?<! )\r\n", rb" *+([0-9]{1,9}+)\r\n"
+"""The patterns of what follows the colon in a field's line."""
 _EMPTY_LINE = rb"\r\n"
+_match_length = re.compile(_LENGTH).match
 _NAME = rb"[A-Za-z0-9_-]++"
 _find_names = re.compile(rb"\r\n([^:\r]*+):").findall
 _SPECIAL_FIELDS = frozenset({b"transfer-encoding", b"content-encoding", b"te", b"trailer", b"proxy-connection"})
 _PERSISTENT = frozenset({b"keep-alive", b"upgrade", b"upgrade, http2-settings"})
 _EXPECTED = frozenset({b"", b"100-continue"})
-_LENGTH_DIGITS_MAX = 9
 _LAYOUTS_MAX = 128
 _NAMES_BYTES_MAX, USES_BEFORE_COMPILING = 1_024, 64
 """A list of field names gets its own pattern only up to this size, and after this many uses. Compiling takes
@@ -38,49 +44,50 @@ milliseconds, which a client must not be able to cause with each request."""
 _VARYING = frozenset(
     b"authorization amz-sdk-invocation-id aws-sdk-invocation-id content-length traceparent x-amzn-trace-id".split()
 )
-"""The fields that differ between a client's requests. A head's start is all before the first of them."""
+"""The fields that differ between a client's requests. A head's start ends in the first of them."""
 _START_FIELDS_MIN, _START_BYTES_MAX, _STARTS_MAX = 3, 4_096, 256
 _HEAD_END = b"\r\n\r\n"
 _Match = Callable[[bytes, int, int], re.Match[bytes] | None]
 
 
 class HeadParser:
-    """Parses the heads of one connection's simple requests, and remembers the order of their field names and the
-    last start."""
+    """Parses the heads of one client's simple requests, and remembers the order of their field names and the last
+    start."""
 
-    __slots__ = ("_layout", "_limits", "_start")
+    __slots__ = ("_is_secure", "_layout", "_limits", "_peer", "_start")
 
-    def __init__(self, limits: HttpLimits) -> None:
-        self._limits = limits
+    def __init__(self, limits: HttpLimits, peer: str, *, is_secure: bool) -> None:
+        self._limits, self._peer, self._is_secure = limits, peer, is_secure
         self._layout = _NO_LAYOUT
         self._start: _Start | None = None
 
-    def parse(self, raw: bytes) -> RequestHead | None:
-        """Returns the head that these bytes begin with. None: it is incomplete, or its request is not simple."""
-        layout, start, size_max = self._layout, self._start, self._limits.header_bytes_max
-        if layout.separator and not (start and raw.startswith(start.raw)):
-            start = self._start = _parse_start(layout, raw[: raw.find(layout.separator, 0, _START_BYTES_MAX) + 2])
-        if start and (match := layout.match_rest(raw, len(start.raw), size_max)):
-            target, fields, groups = start.target, start.fields.copy(), layout.rest_groups
-        elif match := layout.match(raw, 0, size_max) or self._match_any(raw):
+    def parse(self, raw: bytes, client: Client) -> Request | RequestHead | None:
+        """Returns the request if these bytes are exactly one, and its body is small. Otherwise it returns the head that
+        they begin with. None: that is incomplete, or its request is not simple."""
+        layout, start = self._layout, self._start
+        if (start is None or not raw.startswith(start.raw)) and layout.separator:
+            size = raw.find(layout.separator, 0, _START_BYTES_MAX) + len(layout.separator)
+            start = self._start = _parse_start(layout, raw[:size])
+        if start is not None and (match := layout.match_rest(raw, start.size, self._limits.header_bytes_max)):
+            target = start.target
+            fields = start.fields.copy()
+            fields[layout.divided] = start.value + match[1]
+            groups = layout.rest_groups
+        elif match := layout.match(raw, 0, self._limits.header_bytes_max) or self._match_any(raw):
             layout = self._layout
             target, fields, groups = match[1], layout.blank.copy(), layout.groups
         else:
             return None
         for group, name in groups:
             fields[name] = match[group]
-        is_continue_expected = False
-        if layout.has_options:
-            expected = fields.get(b"expect", b"").lower()
-            if expected not in _EXPECTED or fields.get(b"connection", b"keep-alive").lower() not in _PERSISTENT:
-                return None
-            is_continue_expected = bool(expected)
-        digits = fields[b"content-length"]
-        if digits.isdigit() and len(digits) <= _LENGTH_DIGITS_MAX:
-            length = int(digits)
-            if length <= self._limits.body_bytes_max:
-                return RequestHead(b"POST", target, fields, match.end(), length, is_continue_expected)
-        return None
+        if layout.has_options and not _has_simple_options(fields):
+            return None
+        size, length = match.end(), int(fields[b"content-length"])
+        if length > self._limits.body_bytes_max:
+            return None
+        if len(raw) - size == length <= UNCOUNTED_BYTES:
+            return Request(b"POST", target, (), raw[size:], self._peer, client, fields, self._is_secure)
+        return RequestHead(b"POST", target, fields, size, length, layout.has_options and bool(fields.get(b"expect")))
 
     def _match_any(self, raw: bytes) -> re.Match[bytes] | None:
         end = raw.find(_HEAD_END, 0, self._limits.header_bytes_max)
@@ -90,17 +97,23 @@ class HeadParser:
             return None
         self._layout, self._start = layout, None
         layout.count_use()
-        return _compile_any(len(written))(raw, 0, end + len(_HEAD_END))
+        match = _compile_any(len(written))(raw, 0, end + len(_HEAD_END))
+        return match if match and _match_length(raw, match.start(layout.length_group)) else None
+
+
+def _has_simple_options(fields: Head) -> bool:
+    is_persistent = fields.get(b"connection", b"keep-alive").lower() in _PERSISTENT
+    return is_persistent and fields.get(b"expect", b"").lower() in _EXPECTED
 
 
 class _Layout:
     """Holds the field names of a simple request, in their order. The patterns fail for all heads until they are
     compiled. Then either `match` parses a whole head, or `separator` marks the end of its start, and the two parts have
-    a pattern each."""
+    a pattern each. They share the field `divided`."""
 
     __slots__ = (
-        "_uses", "_written", "blank", "groups", "has_options", "match", "match_rest", "match_start", "names",
-        "rest_groups", "separator",
+        "_uses", "_written", "blank", "divided", "groups", "has_options", "length_group", "match", "match_rest",
+        "match_start", "names", "rest_groups", "separator",
     )  # fmt: skip
 
     def __init__(self, written: tuple[bytes, ...]) -> None:
@@ -111,7 +124,8 @@ class _Layout:
         self.blank = dict.fromkeys(self.names, b"")
         self.groups = self.rest_groups = tuple(enumerate(self.names, 2))
         """The number of each field's group in the pattern, with the field's name."""
-        self.separator = b""
+        self.length_group = next((group for group, name in self.groups if name == b"content-length"), 0)
+        self.separator = self.divided = b""
 
     def count_use(self) -> None:
         self._uses += 1
@@ -120,20 +134,28 @@ class _Layout:
 
     def _compile(self) -> None:
         at = next(index for index, name in enumerate(self.names) if name in _VARYING)
+        values = [_LENGTH if name == b"content-length" else _VALUE for name in self.names]
+        lines = [b"%b:%b" % pair for pair in zip(self._written, values, strict=True)]
         if at < _START_FIELDS_MIN:
-            self.match = _compile(_REQUEST_LINE, self._written, _EMPTY_LINE)
-        else:
-            self.match_start = _compile(_REQUEST_LINE, self._written[:at], rb"\Z")
-            self.match_rest = _compile(b"", self._written[at:], _EMPTY_LINE)
-            self.rest_groups, self.separator = tuple(enumerate(self.names[at:], 1)), b"\r\n%b:" % self._written[at]
+            self.match = _compile(_REQUEST_LINE, *lines, _EMPTY_LINE)
+            return
+        self.divided, self.rest_groups = self.names[at], tuple(enumerate(self.names[at + 1 :], 2))
+        self.separator = b"\r\n%b:" % self._written[at]
+        if self.divided == b"authorization":
+            self.separator, values[at] = b"Signature=", rb"([!-~]*+)\r\n"
+        self.match_start = _compile(_REQUEST_LINE, *lines[:at], self._written[at], rb": *+([ -~]*+)\Z")
+        self.match_rest = _compile(values[at], *lines[at + 1 :], _EMPTY_LINE)
 
 
 class _Start(msgspec.Struct, frozen=True, gc=False):
-    """Holds the start of a head. The later fields are among `fields`, with empty values."""
+    """Holds the start of a head. The later fields are among `fields`, with empty values. `value` is the
+    part of the divided field's value that it has."""
 
     target: bytes
     fields: dict[bytes, bytes]
+    value: bytes
     raw: bytes
+    size: int
 
 
 @lru_cache(_STARTS_MAX)
@@ -142,7 +164,7 @@ def _parse_start(layout: _Layout, raw: bytes) -> _Start | None:
     if match is None:
         return None
     parts = match.groups()
-    return _Start(parts[0], dict(zip_longest(layout.names, parts[1:], fillvalue=b"")), raw)
+    return _Start(parts[0], dict(zip_longest(layout.names, parts[1:], fillvalue=b"")), parts[-1], raw, len(raw))
 
 
 _match_nothing: _Match = re.compile(rb"(?!)").match
@@ -159,11 +181,10 @@ def _find_layout(written: tuple[bytes, ...]) -> _Layout | None:
     return layout if is_simple and is_valid and distinct.isdisjoint(_SPECIAL_FIELDS) else None
 
 
-def _compile(before: bytes, names: Sequence[bytes], after: bytes) -> _Match:
-    """Matches fields whose names match these patterns, between two other patterns. Each field's value is a group."""
-    return re.compile(before + b"".join(_FIELD_LINE % name for name in names) + after).match
+def _compile(*patterns: bytes) -> _Match:
+    return re.compile(b"".join(patterns)).match
 
 
 @cache
 def _compile_any(count: int) -> _Match:
-    return _compile(_REQUEST_LINE, [_NAME] * count, _EMPTY_LINE)
+    return _compile(_REQUEST_LINE, b"%b:%b" % (_NAME, _VALUE) * count, _EMPTY_LINE)

@@ -34,5 +34,5 @@ def refuse_disabled(site: Site, head: RequestHead, body: bytes) -> Reply | None:
     path = "/admin" if head.target == b"/" else unquote(head.path)
     for prefix, reason in site.disabled.items():
         if f"{path}/".startswith(f"{prefix}/"):
-            return Reply(404, [(b"Content-Type", b"text/plain; charset=utf-8")], f"{reason}\n".encode())
+            return Reply(404, f"{reason}\n".encode(), "text/plain; charset=utf-8")
     return None

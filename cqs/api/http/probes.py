@@ -69,7 +69,7 @@ def answer_early(site: Site, head: RequestHead, limits: HttpLimits) -> bytes | N
     if status != 200 or "troubles" in state:
         return None
     body = json.dumps(state).encode()
-    reply = Reply(status, [(b"Content-Type", b"application/json; charset=utf-8")], body * (head.method == b"GET"))
+    reply = Reply(status, body * (head.method == b"GET"), "application/json; charset=utf-8")
     return ReplyWriter().serialize(announce(reply, CLOSE), 0.0, len(body))
 
 

@@ -56,4 +56,4 @@ class Site:
     def cannot_serve(self, refusal: Reply) -> bool:
         """Returns whether a reply with the status 503 ends its connection, because the server can't serve. The client's
         next attempt then needs a new one, which a balancer of connections or DNS can lead to another server."""
-        return STANDBY in refusal.headers or bool(self.why_not_ready())
+        return STANDBY in refusal.more or bool(self.why_not_ready())

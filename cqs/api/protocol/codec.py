@@ -1,7 +1,6 @@
 """The interface through which the dispatcher decodes requests and encodes replies, whatever the wire protocol."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
 from typing import Protocol
 
 from cqs.api.errors import WireError
@@ -9,13 +8,11 @@ from cqs.api.operations import Operation
 from cqs.api.request import Head, Reply, Request
 from cqs.shapes.shape import Shape
 
-REQUEST_ID = b"x-amzn-RequestId"
 TRUNCATED = (b"X-CQS-Truncated", b"true")
 """The header that marks a list as cut short, on routes that have no next page."""
 LARGE_FORM = 131_072
 """Forms of this many bytes or more are decoded in a thread: a full message consisting only of escapes takes a
 second."""
-Undelivered = Callable[[], Awaitable[None]] | None
 
 
 class Codec(Protocol):
@@ -31,9 +28,7 @@ class Codec(Protocol):
         """Returns the action that the request names, found without decoding the request; "" = none, or an unknown
         one."""
 
-    def write_result(
-        self, operation: Operation, output: Shape | None, request_id: str, undelivered: Undelivered
-    ) -> Reply:
+    def write_result(self, operation: Operation, output: Shape | None, request_id: str) -> Reply:
         """Builds the reply to a successful call. `output` is None if the action has none."""
 
     def write_error(self, entry: WireError, text: str, request_id: str) -> Reply:

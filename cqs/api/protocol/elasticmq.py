@@ -8,8 +8,7 @@ from cqs.api import urls
 from cqs.api.errors import WireError
 from cqs.api.operations import COUNT_QUEUES, DESCRIBE_QUEUE, Operation
 from cqs.api.protocol import query_json
-from cqs.api.protocol.codec import TRUNCATED, Undelivered
-from cqs.api.protocol.query import build_headers
+from cqs.api.protocol.codec import TRUNCATED
 from cqs.api.protocol.sns import find_word
 from cqs.api.request import Head, Reply, Request
 from cqs.shapes.peers import CountQueuesRequest, CountQueuesResult, DescribeQueueRequest
@@ -36,17 +35,16 @@ class StatisticsCodec:
     def find_action(self, request: Request, head: Head) -> str:
         return (DESCRIBE_QUEUE if _parse_name(request) else COUNT_QUEUES).name
 
-    def write_result(
-        self, operation: Operation, output: Shape | None, request_id: str, undelivered: Undelivered
-    ) -> Reply:
-        headers = build_headers(request_id, query_json.CONTENT_TYPE)
-        if not isinstance(output, CountQueuesResult):
-            return Reply(200, headers, msgspec.json.encode(output))
-        return Reply(200, [*headers, TRUNCATED] if output.is_truncated else headers, msgspec.json.encode(output.queues))
+    def write_result(self, operation: Operation, output: Shape | None, request_id: str) -> Reply:
+        shown, is_truncated = (
+            (output.queues, output.is_truncated) if type(output) is CountQueuesResult else (output, False)
+        )
+        more = (TRUNCATED,) if is_truncated else ()
+        return Reply(200, msgspec.json.encode(shown), query_json.CONTENT_TYPE, request_id, more)
 
     def write_error(self, entry: WireError, text: str, request_id: str) -> Reply:
         body = query_json.encode_error(entry, text, request_id)
-        return Reply(entry.status, build_headers(request_id, query_json.CONTENT_TYPE), body)
+        return Reply(entry.status, body, query_json.CONTENT_TYPE, request_id)
 
 
 def _parse_name(request: Request) -> str:

@@ -12,20 +12,18 @@ import msgspec
 from cqs.api import urls
 from cqs.api.errors import SerializationError, UnknownOperation, WireError
 from cqs.api.operations import BY_TARGET, EXTENDED, Operation
-from cqs.api.protocol.codec import REQUEST_ID, Undelivered
 from cqs.api.request import Head, Reply, Request
 from cqs.errors import MissingParameter
 from cqs.shapes.shape import Shape
 
-CONTENT_TYPE = b"application/x-amz-json-1.0"
-CONTENT_TYPE_FIELD = b"Content-Type", CONTENT_TYPE
+CONTENT_TYPE = "application/x-amz-json-1.0"
 
 _MISSING = re.compile(r"Object missing required field `(\w+)`(?: - at `\$(.*)`)?")
 _NULL = re.compile(r"Expected `.*`, got `null` - at `\$(.*)\.(\w+)`")
 """Matches msgspec's error for a null member. Optional members accept null, so that member is a required one."""
 _INDEX = re.compile(r"\[(\d+)\]")
 _NO_QUEUE_URL = str(MissingParameter.named("QueueUrl"))
-_encoder = msgspec.json.Encoder()
+_encode = msgspec.json.Encoder().encode
 
 
 class _ErrorBody(msgspec.Struct, frozen=True, gc=False):
@@ -64,28 +62,21 @@ class JsonCodec:
         operation = self._by_target.get(head.get(b"x-amz-target", b""))
         return "" if operation is None else operation.name
 
-    def write_result(
-        self, operation: Operation, output: Shape | None, request_id: str, undelivered: Undelivered
-    ) -> Reply:
-        body = b"" if output is None else _encoder.encode(output)
-        return Reply(200, [(REQUEST_ID, request_id.encode()), CONTENT_TYPE_FIELD], body, undelivered)
+    def write_result(self, operation: Operation, output: Shape | None, request_id: str) -> Reply:
+        return Reply(200, b"" if output is None else _encode(output), CONTENT_TYPE, request_id)
 
     def write_error(self, entry: WireError, text: str, request_id: str) -> Reply:
         is_own_status = self._is_query_mode or entry.is_http or not entry.is_sender
-        headers = [
-            (REQUEST_ID, request_id.encode()),
-            CONTENT_TYPE_FIELD,
-            (b"x-amzn-query-error", f"{entry.query_code};{entry.fault}".encode()),
-        ]
-        body = _encoder.encode(_ErrorBody(type_=entry.json_type, message=text))
-        return Reply(entry.status if is_own_status else 400, headers, body)
+        field = b"x-amzn-query-error", f"{entry.query_code};{entry.fault}".encode()
+        body = _encode(_ErrorBody(type_=entry.json_type, message=text))
+        return Reply(entry.status if is_own_status else 400, body, CONTENT_TYPE, request_id, (field,))
 
 
 def _with_queue_url(body: bytes, path: str) -> bytes:
     """Adds the QueueUrl that the body omits, for a request to a queue's own URL."""
     members = msgspec.json.decode(body, type=dict[str, msgspec.Raw])
-    members["QueueUrl"] = msgspec.Raw(_encoder.encode(path))
-    return _encoder.encode(members)
+    members["QueueUrl"] = msgspec.Raw(_encode(path))
+    return _encode(members)
 
 
 def _explain(error: Exception, operation: Operation) -> MissingParameter | SerializationError:

@@ -15,10 +15,10 @@ from cqs.api import urls
 from cqs.api.errors import InvalidAction, WireError
 from cqs.api.operations import LIST_MESSAGES, TARGET_PREFIX, Operation
 from cqs.api.protocol import query_json, xml
-from cqs.api.protocol.codec import TRUNCATED, Undelivered
+from cqs.api.protocol.codec import TRUNCATED
 from cqs.api.protocol.form import parse_form
 from cqs.api.protocol.json import JsonCodec
-from cqs.api.protocol.query import build_headers, read_parameters
+from cqs.api.protocol.query import read_parameters
 from cqs.api.request import Head, Reply, Request
 from cqs.errors import UnsupportedOperation
 from cqs.shapes.messages import Message, ReceiveMessageRequest
@@ -55,9 +55,7 @@ class QueryPeekCodec:
     def find_action(self, request: Request, head: Head) -> str:
         return LIST_MESSAGES.name
 
-    def write_result(
-        self, operation: Operation, output: Shape | None, request_id: str, undelivered: Undelivered
-    ) -> Reply:
+    def write_result(self, operation: Operation, output: Shape | None, request_id: str) -> Reply:
         assert isinstance(output, ListMessagesResult)
         if self._is_json:
             response = {f"{_ACTION}Result": _convert_result(output), "ResponseMetadata": {"RequestId": request_id}}
@@ -76,7 +74,7 @@ class QueryPeekCodec:
 
     def _build_reply(self, status: int, body: bytes, request_id: str) -> Reply:
         content_type = query_json.CONTENT_TYPE if self._is_json else xml.CONTENT_TYPE
-        return Reply(status, build_headers(request_id, content_type), body)
+        return Reply(status, body, content_type, request_id)
 
 
 class JsonPeekCodec(JsonCodec):
@@ -96,11 +94,9 @@ class JsonPeekCodec(JsonCodec):
     def find_action(self, request: Request, head: Head) -> str:
         return LIST_MESSAGES.name
 
-    def write_result(
-        self, operation: Operation, output: Shape | None, request_id: str, undelivered: Undelivered
-    ) -> Reply:
+    def write_result(self, operation: Operation, output: Shape | None, request_id: str) -> Reply:
         assert isinstance(output, ListMessagesResult)
-        return _mark_truncated(super().write_result(operation, output, request_id, undelivered), output)
+        return _mark_truncated(super().write_result(operation, output, request_id), output)
 
 
 def _check_action(action: str, is_strict: bool) -> None:
@@ -120,7 +116,7 @@ def _build_input(url: str, parameters: Mapping[str, str]) -> ListMessagesRequest
 
 def _mark_truncated(reply: Reply, output: ListMessagesResult) -> Reply:
     if output.is_truncated:
-        reply.headers.append(TRUNCATED)
+        reply.more += (TRUNCATED,)
     return reply
 
 

@@ -8,7 +8,6 @@ from html import escape
 
 import msgspec
 
-from cqs.api.protocol.codec import REQUEST_ID
 from cqs.api.request import Head, Reply, Request
 
 CODE = "UnsupportedService"
@@ -82,7 +81,7 @@ def write_refusal(service: str, request: Request, head: Head, request_id: str) -
     """Builds the error reply in the protocol of the other service. No SDK retries it. The answer to HEAD has no body,
     so its status has to tell: 501 Not Implemented."""
     text, content_type = explain(service), head.get(b"content-type", b"")
-    headers = [(REQUEST_ID, request_id.encode()), (b"x-amzn-ErrorType", CODE.encode()), (b"X-CQS-Hint", text.encode())]
+    headers = [(b"x-amzn-ErrorType", CODE.encode()), (b"X-CQS-Hint", text.encode())]
     error = f"<Error><Type>Sender</Type><Code>{CODE}</Code><Message>{escape(text, quote=False)}</Message></Error>"
     members = {"__type": CODE, "message": text}
     is_form = content_type.startswith(b"application/x-www-form-urlencoded") or b"Action=" in request.target
@@ -99,7 +98,7 @@ def write_refusal(service: str, request: Request, head: Head, request_id: str) -
         body = _encode_cbor(members)
     else:
         content_type, body = b"application/json", msgspec.json.encode(members)
-    return Reply(501 if request.method == b"HEAD" else 400, [*headers, (b"Content-Type", content_type)], body)
+    return Reply(501 if request.method == b"HEAD" else 400, body, content_type.decode(), request_id, tuple(headers))
 
 
 def _encode_cbor(members: dict[str, str]) -> bytes:

@@ -7,8 +7,7 @@ from cqs.api import urls
 from cqs.api.errors import TABLE, InvalidAction, NoSuchVersion, UnknownOperation, WireError
 from cqs.api.operations import BY_NAME, Operation
 from cqs.api.protocol import form, query_json, xml
-from cqs.api.protocol.codec import REQUEST_ID, Undelivered
-from cqs.api.request import Head, Headers, Reply, Request
+from cqs.api.request import Head, Reply, Request
 from cqs.errors import QueueDoesNotExist
 from cqs.shapes.shape import Shape
 
@@ -54,23 +53,17 @@ class QueryCodec:
                 return name
         return ""
 
-    def write_result(
-        self, operation: Operation, output: Shape | None, request_id: str, undelivered: Undelivered
-    ) -> Reply:
+    def write_result(self, operation: Operation, output: Shape | None, request_id: str) -> Reply:
         body = self._encode(operation.name, output, request_id)
-        return Reply(200, build_headers(request_id, self._content_type), body, undelivered)
+        return Reply(200, body, self._content_type, request_id)
 
     def write_error(self, entry: WireError, text: str, request_id: str) -> Reply:
         if entry is _NO_QUEUE:
             text = text.removesuffix(".") + " for this wsdl version."
         if entry is _UNKNOWN:
-            return Reply(entry.status, build_headers(request_id, xml.CONTENT_TYPE), xml.encode_unknown_operation())
+            return Reply(entry.status, xml.encode_unknown_operation(), xml.CONTENT_TYPE, request_id)
         body = self._encode_error(entry, text, request_id)
-        return Reply(entry.status, build_headers(request_id, self._content_type), body)
-
-
-def build_headers(request_id: str, content_type: bytes) -> Headers:
-    return [(REQUEST_ID, request_id.encode()), (b"Content-Type", content_type)]
+        return Reply(entry.status, body, self._content_type, request_id)
 
 
 def read_parameters(request: Request, head: Head) -> form.Form:

@@ -16,7 +16,7 @@ import msgspec
 from cqs.api.errors import WireError
 from cqs.shapes.shape import MAP_KEYS, Shape, list_query_fields
 
-CONTENT_TYPE = b"application/json"
+CONTENT_TYPE = "application/json"
 _LOWER = {"Messages": "messages", "QueueUrls": "queueUrls"}
 
 

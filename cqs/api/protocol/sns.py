@@ -11,8 +11,7 @@ from cqs.api.errors import InvalidAction, NoSuchVersion, ValidationError, WireEr
 from cqs.api.operations import BY_NAME, SNS_BY_NAME, Act, Operation
 from cqs.api.peer_names import translate_sns_input
 from cqs.api.protocol import form, query_json, xml
-from cqs.api.protocol.codec import Undelivered
-from cqs.api.protocol.query import build_headers, read_parameters
+from cqs.api.protocol.query import read_parameters
 from cqs.api.request import Head, Reply, Request
 from cqs.errors import InvalidParameter, MissingParameter
 from cqs.shapes.shape import Shape
@@ -95,12 +94,10 @@ class SnsCodec:
         action = find_word(request, b"Action=")
         return action if action in SNS_BY_NAME else ""
 
-    def write_result(
-        self, operation: Operation, output: Shape | None, request_id: str, undelivered: Undelivered
-    ) -> Reply:
+    def write_result(self, operation: Operation, output: Shape | None, request_id: str) -> Reply:
         body = self._encode(operation.name, output, request_id)
-        return Reply(200, build_headers(request_id, self._content_type), body, undelivered)
+        return Reply(200, body, self._content_type, request_id)
 
     def write_error(self, entry: WireError, text: str, request_id: str) -> Reply:
         body = self._encode_error(entry, text, request_id)
-        return Reply(entry.status, build_headers(request_id, self._content_type), body)
+        return Reply(entry.status, body, self._content_type, request_id)

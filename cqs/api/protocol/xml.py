@@ -20,7 +20,7 @@ from cqs.api.errors import WireError
 from cqs.model import limits
 from cqs.shapes.shape import Shape, list_query_fields, name_pair
 
-CONTENT_TYPE = b"text/xml"
+CONTENT_TYPE = "text/xml"
 NAMESPACE = "http://queue.amazonaws.com/doc/2012-11-05/"
 SNS_NAMESPACE = "http://sns.amazonaws.com/doc/2010-03-31/"
 

@@ -4,9 +4,8 @@ from itertools import islice
 from operator import attrgetter
 
 from cqs.api.actions import parameters
-from cqs.api.call import MESSAGES_MAX, Call, Group, Outcome, Verb
+from cqs.api.call import Call, Group, Outcome, Verb
 from cqs.errors import SqsError
-from cqs.model import limits
 from cqs.model.queue import Queue
 from cqs.service import delete
 from cqs.shapes.batches import DeleteMessageBatchResult, DeleteMessageBatchResultEntry
@@ -56,5 +55,5 @@ def _to_batch_result(call: Call, errors: list[SqsError | None]) -> DeleteMessage
     return DeleteMessageBatchResult(successful=[DeleteMessageBatchResultEntry(id=one) for one in done], failed=failed)
 
 
-DELETE = Verb(attrgetter("queue_url"), divide, serve)
-DELETE_BATCH = DELETE._replace(calls_max=MESSAGES_MAX // limits.BATCH_ENTRIES_MAX)
+DELETE = Verb(attrgetter("given.queue_url"), divide, serve)
+DELETE_BATCH = DELETE.for_batches()

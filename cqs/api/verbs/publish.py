@@ -7,8 +7,8 @@ from operator import attrgetter
 from cqs.api.actions import parameters
 from cqs.api.actions.message_attributes import TRACE_ID, find_trace_header, parse_value
 from cqs.api.actions.sns.lookup import find_topic
-from cqs.api.admission import weigh
-from cqs.api.call import LARGE_BYTES, MESSAGES_MAX, PARKED, Call, Group, Outcome, Verb
+from cqs.api.admission import name_target, weigh
+from cqs.api.call import LARGE_BYTES, PARKED, Call, Group, Outcome, Verb
 from cqs.api.gate import authorize_request
 from cqs.api.invocations import read_attempt, read_invocation
 from cqs.api.peer_names import translate_arn
@@ -114,8 +114,8 @@ async def _await_outcome(call: Call, task: asyncio.Task[Result]) -> Outcome:
 def _to_outcome(call: Call, published: Result | asyncio.Task[Result]) -> Outcome:
     if isinstance(published, asyncio.Task):
         row = call.operation.action
-        call.permit = call.executor.admission.create_permit(call.caller.account, row, call.given)
-        call.permit.resize(weigh(row, [call.given], len(call.request.body)))  # That of its group ends now.
+        call.permit = call.executor.admission.create_permit(call.caller.account, row, name_target(call.given))
+        call.permit.resize(weigh([call]))  # That of its group ends now.
         call.executor.start(call, _await_outcome(call, published))
         return PARKED
     if isinstance(published, Exception):
@@ -132,5 +132,5 @@ def _to_outcome(call: Call, published: Result | asyncio.Task[Result]) -> Outcome
     return shapes.PublishBatchResponse(successful=successful, failed=[])
 
 
-PUBLISH = Verb(attrgetter("topic_arn", "target_arn", "phone_number"), divide, serve, is_send=True)
-PUBLISH_BATCH = Verb(attrgetter("topic_arn"), divide, serve, MESSAGES_MAX // limits.BATCH_ENTRIES_MAX, is_send=True)
+PUBLISH = Verb(attrgetter("given.topic_arn", "given.target_arn", "given.phone_number"), divide, serve, is_send=True)
+PUBLISH_BATCH = Verb(attrgetter("given.topic_arn"), divide, serve, is_send=True).for_batches()

@@ -29,7 +29,7 @@ _NOTHING = ReceiveMessageResult(messages=[])
 
 
 def divide(queue: Queue, calls: list[Call]) -> list[Group[Queue]]:
-    """Makes groups of equal requests, which ask for MESSAGES_MAX messages at most. A receive that can't share a poll
+    """Divides equal requests into groups that ask for MESSAGES_MAX messages at most. A receive that can't share a poll
     (`cqs.service.receive`), or that has used a part of its wait, is a group by itself."""
     first, equal, groups, alone = calls[0], [], [], []
     is_new, is_pop = first.polled_s is None, first.action == "PopMessages"
@@ -42,18 +42,15 @@ def divide(queue: Queue, calls: list[Call]) -> list[Group[Queue]]:
     for call in calls:
         if is_identified:
             call.call_id, call.attempt = read_attempt(call.head)
-        request = call.request
-        is_equal = request.body == first.request.body and request.target == first.request.target
-        is_special = call.is_alone or call.attempt > 1 or call.waited_ms or HELD in call.head
-        if is_shared and is_equal and call.codec is first.codec and not is_special:
-            equal.append(call)
-        else:
+        if not is_shared or call.is_alone or call.attempt > 1 or call.waited_ms or HELD in call.head:
             alone.append(Group(queue, [call]))
-    size = max(1, MESSAGES_MAX // (given.max_number_of_messages or 1))
-    while equal:
+        else:
+            equal.append(call)
+    size = MESSAGES_MAX // (given.max_number_of_messages or 1)
+    while len(equal) > size > 0:
         groups.append(Group(queue, equal[:size]))
         del equal[:size]
-    return groups + alone
+    return [*groups, Group(queue, equal), *alone] if equal else alone
 
 
 async def serve(groups: list[Group[Queue]]) -> Sequence[Outcome]:
@@ -62,7 +59,10 @@ async def serve(groups: list[Group[Queue]]) -> Sequence[Outcome]:
     queue, first = group.target, group.calls[0]
     engine, request = first.engine, _parse(first, queue)
     group.permit = request.permit
-    if first.wait is None and not _prepare(group):
+    if first.wait is not None:
+        for call in group.calls:
+            call.target = queue
+    elif not _prepare(group):
         return []
     calls = group.calls
     try:
@@ -71,17 +71,17 @@ async def serve(groups: list[Group[Queue]]) -> Sequence[Outcome]:
         return [_meet_error(call, queue, request, error) for call in calls]
     deliveries = [one for share in found if type(share) is list for one in share]
     try:
-        messages, end = _to_messages(first.given, deliveries) if deliveries else [], 0
+        messages = _to_messages(first.given, deliveries) if deliveries else []
     except Exception as error:  # It must not fail the calls that have been resumed.
         return [PARKED if share is None else error for share in found]
     outcomes: list[Outcome] = []
-    for index, share in enumerate(found):
-        call = calls[index]
+    end = 0
+    for share in found:
+        call = calls[len(outcomes)]
         if not isinstance(share, list):
             outcomes.append(share or PARKED)
         elif share:
-            start, end = end, end + len(share)
-            call.target, call.deliveries, call.held_up_by = queue, share, None
+            start, end, call.deliveries = end, end + len(share), share
             if engine.consumers is not None:
                 _count(call, queue, is_empty=False)
             outcomes.append(ReceiveMessageResult(messages=messages[start:end]))
@@ -99,16 +99,16 @@ def _parse(call: Call, queue: Queue) -> ReceiveRequest:
     if call.waited_ms or HELD in call.head:  # The client's timeout has been running.
         wait_ms = max(0, _get_wait_ms(call, queue) - call.waited_ms)
     return ReceiveRequest(
-        count_max=count,
-        visibility_ms=visibility_ms,
-        wait_ms=wait_ms,
+        count,
+        visibility_ms,
+        wait_ms,
         attempt_id=(given.receive_request_attempt_id or "") if queue.settings.is_fifo else "",
         receiver_id=caller.sender_id,
         account=caller.account,
         is_pop=call.action == "PopMessages",
-        needs_lease=REQUIRE_LEASE in (given.message_attribute_names or ()),
-        permit=call.executor.admission.create_permit(caller.account, call.operation.action, given),
+        permit=call.executor.admission.create_permit(caller.account, call.operation.action, queue.name),
         reserves_late=call.engine.cluster.router is not None,
+        needs_lease=REQUIRE_LEASE in (given.message_attribute_names or ()),
     )
 
 
@@ -117,9 +117,9 @@ def _prepare(group: Group[Queue]) -> bool:
     whether any is left."""
     first = group.calls[0]
     now_s, call_ids = first.engine.clock.monotonic_s(), [call.call_id for call in group.calls]
-    invocations = identify_receives(first.request, call_ids, first.caller, first.attempt)
-    for index, call in enumerate(group.calls):
-        call.target, call.invocation = group.target, invocations[index]
+    invocations = iter(identify_receives(first.request, call_ids, first.caller, first.attempt))
+    for call in group.calls:
+        call.target, call.invocation = group.target, next(invocations)
         if call.polled_s is None:
             call.polled_s = now_s
         if not call.client.is_client_there():
@@ -178,12 +178,12 @@ def _to_messages(request: ReceiveMessageRequest, deliveries: Sequence[Delivery])
     wanted_system = name_system_attributes(request) if is_asked else None
     wanted = AttributeFilter(request.message_attribute_names) if request.message_attribute_names else None
     address_texts = ids.texts_of([delivery.message.address for delivery in deliveries])
-    messages = []
-    for index, delivery in enumerate(deliveries):
+    messages: list[Message] = []
+    for delivery in deliveries:
         stored = delivery.message
         chosen = wanted.select(stored.attributes) if wanted is not None and stored.attributes else ()
         message = Message(
-            message_id=stored.moved_id or address_texts[index],
+            message_id=stored.moved_id or address_texts[len(messages)],
             receipt_handle=delivery.handle,
             md5_of_body=(stored.md5 or digests.raw_of_body(stored.body)).hex(),
             body=stored.body,
@@ -201,4 +201,4 @@ def _select_system_attributes(delivery: Delivery, wanted: frozenset[str]) -> dic
     return {name: value for name, value in known.items() if name in wanted}
 
 
-RECEIVE = Verb(attrgetter("queue_url", "max_number_of_messages", "wait_time_seconds"), divide, serve)
+RECEIVE = Verb(attrgetter("request.body", "request.target", "codec"), divide, serve)

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from cqs.api.actions import parameters
 from cqs.api.actions.message_attributes import TRACE_ID, find_trace_header, parse_attributes, parse_trace_header
-from cqs.api.call import LARGE_BYTES, MESSAGES_MAX, Call, Group, Outcome, Verb
+from cqs.api.call import LARGE_BYTES, Call, Group, Outcome, Verb
 from cqs.api.invocations import identify_messages, read_attempt
 from cqs.errors import NO_DEDUP_ID, BatchRequestTooLong, InvalidParameterValue, MissingParameter, SqsError
 from cqs.model import limits
@@ -73,12 +73,12 @@ async def serve(groups: list[Group[Queue]]) -> list[Outcome]:
     first = groups[0].calls[0]
     engine, parts, batches = first.engine, [], {}
     for group in groups:
-        queue, sender_id, inputs = group.target, group.calls[0].caller.sender_id, []
+        queue, caller, inputs = group.target, group.calls[0].caller, []
         for call in group.calls:
             try:
                 if call.action == "SendMessage":
-                    (identity,) = identify_messages(call.call_id, call.caller, queue.uid, (call.given,), call.attempt)
-                    inputs.append(send.check(engine, queue, _parse(call, queue, call.given, identity)))
+                    identities = identify_messages(call.call_id, caller, queue.uid, (call.given,), call.attempt)
+                    inputs.append(send.check(engine, queue, _parse(call, queue, call.given, identities[0])))
                     continue
                 batch = batches[id(call)] = _read_batch(call, queue)
             except SqsError as error:
@@ -89,18 +89,18 @@ async def serve(groups: list[Group[Queue]]) -> list[Outcome]:
             else:
                 group.end(call, _to_batch_result(call, batch, iter(())))
         if inputs:
-            parts.append((queue, sender_id, inputs))
+            parts.append((queue, caller.sender_id, inputs))
     if not parts:
         return []
     if groups[0].commit:
         results = iter(await send.send_all(engine, parts))
     else:
         producer = "" if queue.layout is None else first.name_producer(queue)
-        results = iter(await send.send_checked(engine, queue, inputs, sender_id, producer))
+        results = iter(await send.send_checked(engine, queue, inputs, caller.sender_id, producer))
     return [
-        _to_result(call.given, next(results))
-        if call.action == "SendMessage"
-        else _to_batch_result(call, batches[id(call)], results)
+        _to_batch_result(call, batches[id(call)], results)
+        if batches and id(call) in batches
+        else _to_result(call.given, next(results))
         for group in groups
         for call in group.calls
     ]
@@ -199,5 +199,5 @@ def _list_repeatable(stored: Sequence[Sent]) -> str:
     return " ".join([one.message_id for one in stored]) if may_repeat else ""
 
 
-SEND = Verb(attrgetter("queue_url"), divide, serve, is_send=True)
-SEND_BATCH = SEND._replace(calls_max=MESSAGES_MAX // limits.BATCH_ENTRIES_MAX)
+SEND = Verb(attrgetter("given.queue_url"), divide, serve, is_send=True)
+SEND_BATCH = SEND.for_batches()

@@ -5,10 +5,9 @@ from operator import attrgetter
 from typing import cast
 
 from cqs.api.actions import parameters
-from cqs.api.call import MESSAGES_MAX, Call, Group, Outcome, Verb
+from cqs.api.call import Call, Group, Outcome, Verb
 from cqs.api.invocations import read_attempt
 from cqs.errors import CqsError, MissingParameter, SqsError
-from cqs.model import limits
 from cqs.model.queue import Queue
 from cqs.service import visibility
 from cqs.shapes.batches import (
@@ -79,5 +78,5 @@ def _to_batch_result(batch: _Batch, errors: list[CqsError | None]) -> Outcome:
     return ChangeMessageVisibilityBatchResult(successful=successful, failed=batch[1] + refused)
 
 
-CHANGE = Verb(attrgetter("queue_url"), divide, serve)
-CHANGE_BATCH = CHANGE._replace(calls_max=MESSAGES_MAX // limits.BATCH_ENTRIES_MAX)
+CHANGE = Verb(attrgetter("given.queue_url"), divide, serve)
+CHANGE_BATCH = CHANGE.for_batches()

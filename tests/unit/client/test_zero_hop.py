@@ -123,7 +123,7 @@ def is_refreshing(client):
 
 
 def refuse(status, code):
-    return Reply(status, [(b"x-amzn-query-error", f"{code};Sender".encode())], b'{"message": "No."}')
+    return Reply(status, b'{"message": "No."}', more=((b"x-amzn-query-error", f"{code};Sender".encode()),))
 
 
 @pytest.fixture(params=[AsyncClient, Client])
@@ -336,7 +336,7 @@ async def test_a_forged_version_costs_one_refresh_a_second(site):
     client, first = site.connect(), site.rank()[0]
     await site.settle(client)
     first.answers[SEND] = Reply(
-        200, [(b"X-CQS-View", b"\xff")], b'{"Successful": [{"Id": "0", "MessageId": "", "MD5OfMessageBody": ""}]}'
+        200, b'{"Successful": [{"Id": "0", "MessageId": "", "MD5OfMessageBody": ""}]}', more=((b"X-CQS-View", b"\xff"),)
     )
 
     assert await site.settle(client) is first

@@ -1,21 +1,28 @@
 """Which request heads are simple. `tests/protocol/test_head_readers.py` compares the answers to all kinds."""
 
+from functools import partial
+
 import pytest
 
 from cqs.api.http.framing import RequestHead
 from cqs.api.http.head_parser import USES_BEFORE_COMPILING, HeadParser
 from cqs.api.http.limits import HttpLimits
+from cqs.api.request import ALWAYS_CONNECTED, Request
 
 HEAD = b"POST /000000000000/orders HTTP/1.1\r\nHost: a:1\r\nContent-Length:  12\r\nX-Empty:\r\n%b\r\n"
+
+
+def build_parse():
+    return partial(HeadParser(HttpLimits(), "10.0.0.1", is_secure=True).parse, client=ALWAYS_CONNECTED)
 
 
 @pytest.fixture(params=[0, USES_BEFORE_COMPILING + 1], ids=["new", "compiled"])
 def parse(request):
     """Of a connection that has, or has not, sent many heads with the field A."""
-    parser = HeadParser(HttpLimits())
+    parse = build_parse()
     for _ in range(request.param):
-        assert parser.parse(HEAD % b"A: b\r\n")
-    return parser.parse
+        assert parse(HEAD % b"A: b\r\n")
+    return parse
 
 
 def test_fields_are_named_in_lower_case_and_lose_leading_spaces(parse):
@@ -25,6 +32,17 @@ def test_fields_are_named_in_lower_case_and_lose_leading_spaces(parse):
     for head, more in [(usual, {b"a": b"c: d"}), (other, {b"expect": b"100-Continue"}), (usual, {b"a": b"c: d"})]:
         parsed = RequestHead(b"POST", b"/000000000000/orders", fields | more, len(head), 12, head is other)
         assert parse(head) == parse(head + b"\r\nB: body\r\n\r\n") == parsed
+
+
+def test_a_small_request_that_is_whole_and_alone_is_returned_as_such(parse):
+    head, body = HEAD % b"A: b\r\n", b"twelve bytes"
+    fields = parse(head).fields
+    large = head.replace(b"  12", b"20000")
+
+    whole = Request(b"POST", b"/000000000000/orders", (), body, "10.0.0.1", ALWAYS_CONNECTED, fields, is_secure=True)
+    assert parse(head + body) == whole
+    assert parse(head + body[:-1]) == parse(head + body + b"P") == parse(head)
+    assert parse(large + b"x" * 20_000) == parse(large)
 
 
 def test_a_head_must_be_complete_and_within_the_limits(parse):
@@ -60,8 +78,9 @@ def test_anything_unusual_is_left_to_the_general_reader(parse, lines):
     assert parse(HEAD % (lines + b"\r\n")) is None
 
 
-def test_a_known_start_changes_nothing_in_what_a_head_means():
-    usual = b"POST / HTTP/1.1\r\nHost: a\r\nA: b\r\nB: c\r\nAuthorization: d\r\nContent-Length: 1\r\n\r\n"
+@pytest.mark.parametrize("varying", [b"Authorization: d, Signature=e", b"Authorization: d", b"traceparent: d", b"C: d"])
+def test_a_known_start_changes_nothing_in_what_a_head_means(varying):
+    usual = b"POST / HTTP/1.1\r\nHost: a\r\nA: b\r\nB: c\r\n%b\r\nContent-Length: 1\r\n\r\n" % varying
     limits = HttpLimits()
     heads = [usual[:end] for end in range(len(usual))]
     heads += [
@@ -69,12 +88,13 @@ def test_a_known_start_changes_nothing_in_what_a_head_means():
     ]
     heads += [usual.replace(b"A: b", b"A: " + b"b" * size) for size in (5_000, limits.header_bytes_max)]
     heads += [usual.replace(b"B: c", b"Content-Length: 2\r\n"), usual.replace(b"POST /", b"POST /queue/orders")]
-    parser = HeadParser(limits)
-    first = [parser.parse(usual) for _ in range(USES_BEFORE_COMPILING + 2)]
+    heads += [usual.replace(b"B: c", b"B: Signature=c"), usual.replace(b"=e", b"= e f"), usual.replace(b"=e", b"=")]
+    parse = build_parse()
+    first = [parse(usual) for _ in range(USES_BEFORE_COMPILING + 2)]
 
     for head in heads:
-        assert parser.parse(usual) == first[0]
-        assert parser.parse(head) == HeadParser(limits).parse(head), head
+        assert parse(usual) == first[0]
+        assert parse(head) == build_parse()(head), head
     assert first[-1] == first[0] and list(first[-1].fields) == list(first[0].fields)
 
 
