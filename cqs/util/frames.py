@@ -15,6 +15,7 @@ if TYPE_CHECKING:  # A child starts sooner without asyncio.
 READ_BYTES = 1 << 16
 """The size of one read. From 128 KiB on, glibc may map memory for each read, which makes it five times as dear."""
 _LENGTH = struct.Struct("<Q")
+HEAD_BYTES = _LENGTH.size
 
 
 def framed(data: bytes) -> bytes:
@@ -65,7 +66,13 @@ class FrameLink:
         """Sends the data as one frame. What the socket does not take at once is written later, without another copy:
         once a part of a frame is on its way, the rest can't fail for lack of memory, and the next frame can't be taken
         for it. Data sent to a closed socket is lost."""
-        frame = memoryview(_LENGTH.pack(len(data)) + data)
+        self.send_in_place(bytearray(HEAD_BYTES) + data)
+
+    def send_in_place(self, buffer: bytearray) -> None:
+        """Sends what follows the first HEAD_BYTES of the buffer as `send` does. Leave the buffer alone until the other
+        end has the frame, or has closed."""
+        _LENGTH.pack_into(buffer, 0, len(buffer) - HEAD_BYTES)
+        frame = memoryview(buffer)
         if self._out:
             self._out.append(frame)
             return

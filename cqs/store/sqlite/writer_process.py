@@ -16,28 +16,26 @@ batch and unpacks a reply. The program's docstring has their format.
 """
 
 import asyncio
-import marshal
 import pickle
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
+import msgspec
 import structlog
-from msgspec.structs import astuple
 
 from cqs.errors import OutcomeUnknown, StoreUnavailable
-from cqs.model.message import Message
 from cqs.store.sqlite.data_dir import identify_file
 from cqs.store.sqlite.errors import gone_text
 from cqs.store.sqlite.jobs import Append, Delete, Job, Leases, WalAlarm
 from cqs.util.child_process import Child
+from cqs.util.frames import HEAD_BYTES
 
 STOP_S_MAX = 10.0
 """How long an idle writer may take to end."""
 STUCK_S_MAX = 10.0
 """How long a batch may take once the store is closing."""
-_ATTRIBUTES = Message.__struct_fields__.index("attributes")
-_INVOCATION = Message.__struct_fields__.index("invocation")
-"""The fields from here on are not in a message's row."""
+_KEPT_BYTES_MAX = 1 << 20
+_pack_into = msgspec.msgpack.Encoder().encode_into
 _log = structlog.get_logger("cqs.store")
 
 _Done = Callable[[Sequence[object]], None]
@@ -53,6 +51,8 @@ class WriterProcess:
         self._lock = lock
         self._opened = identify_file(file)
         self._child: Child | None = None
+        self._frame = bytearray()
+        """The last batch. The next one is packed into the same memory, which spares it growing step by step."""
         self._is_ready = False
         self._trouble: Exception | None = None
         self._opening: asyncio.Future[None] | None = None
@@ -84,23 +84,14 @@ class WriterProcess:
 
     def give(self, jobs: Sequence[Job], done: _Done) -> None:
         """Sends a batch. Raises pickle.PicklingError for work that is not a module-level function."""
-        flat: list[tuple[object, ...]] = []
-        for job in jobs:
-            if isinstance(job, Append):
-                parts = [
-                    (storage_id, [_flatten(one) if one.attributes else astuple(one)[:_INVOCATION] for one in messages])
-                    for storage_id, messages in job.parts
-                ]
-                flat.append(("append", parts, [(key, astuple(held)) for key, held in job.claims], job.sends))
-            elif isinstance(job, Delete):
-                flat.append(("delete", job.addresses))
-            elif isinstance(job, Leases):
-                flat.append(("leases", list(map(astuple, job.leases))))
-            else:
-                flat.append(("other", pickle.dumps(job)))
-        data = marshal.dumps(flat)
+        try:
+            _pack_into([_flatten(job) for job in jobs], self._frame, HEAD_BYTES)
+        except UnicodeEncodeError, OverflowError:  # The writer finds the job that can't be stored, and fails it alone.
+            _pack_into([("other", pickle.dumps(job)) for job in jobs], self._frame, HEAD_BYTES)
         child = self._child or self._start()
-        child.send(data)
+        child.send_in_place(self._frame)
+        if len(self._frame) > _KEPT_BYTES_MAX:
+            self._frame = bytearray()
         self._given = len(jobs), done
         if self._is_hurried:
             self._limit(child)
@@ -178,7 +169,25 @@ class WriterProcess:
         child.kill()
 
 
-def _flatten(message: Message) -> tuple[object, ...]:
-    """Returns the stored fields of a message that has attributes."""
-    fields = astuple(message)
-    return *fields[:_ATTRIBUTES], tuple(map(astuple, message.attributes)), *fields[_ATTRIBUTES + 1 : _INVOCATION]
+def _flatten(job: Job) -> tuple[object, ...]:
+    """Returns the job as `cqs.store.sqlite.writing` reads it. An address is too large for a number of msgpack."""
+    if type(job) is Append:
+        parts = [
+            (storage_id, [
+                (one.address.to_bytes(16), one.body, one.sent_ms, one.visible_ms, one.sender_id, one.attributes,
+                 one.trace_header, one.group, one.dedup_id, one.sequence, one.moved_id, b"", one.source_arn,
+                 one.earlier_receives, one.earlier_first_ms, one.arrived_ms)
+                for one in messages
+            ])
+            for storage_id, messages in job.parts
+        ]  # fmt: skip
+        claims = [(key, held.address.to_bytes(16), held.sequence, held.expires_ms) for key, held in job.claims]
+        return "append", parts, claims, job.sends
+    if type(job) is Delete:
+        return "delete", [address.to_bytes(16) for address in job.addresses]
+    if type(job) is Leases:
+        return "leases", [
+            (one.address.to_bytes(16), one.hidden_until_ms, one.receive_count, one.first_receive_ms, one.receive_number)
+            for one in job.leases
+        ]
+    return "other", pickle.dumps(job)

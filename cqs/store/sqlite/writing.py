@@ -4,19 +4,18 @@ socket.
 
     SOCKET ──► jobs ──► Writer (BEGIN ─ rows ─ COMMIT) ──► results ──► SOCKET
 
-    a batch    marshal of [job, …]. A job is one of
+    a batch    msgpack of [job, …]. A job is one of
                    ("append", [(storage id, [fields of a message, …]), …], [claim, …], recent sends)
                    ("delete", [address, …])    ("leases", [fields of a lease, …])    ("other", pickle)
     a reply    pickle of ([result, …], WAL pages, why it fails, is the reserve spent, is a delete refused)
 
-The frequent jobs are flat tuples, since `marshal` packs those in less than half the time that `pickle` takes.
+The frequent jobs are flat tuples, since msgpack packs those in a fraction of the time that `pickle` takes.
 
 It lives as long as the other end of the socket is open: when the server is gone, it finishes its current commit and
 ends. The server handles signals. The child has inherited the data directory's lock, so no other server can start before
 both are gone. Its first reply says that it is ready, or why it can't start.
 """
 
-import marshal
 import os
 import pickle
 import socket
@@ -28,7 +27,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from msgspec.structs import replace
+import msgspec
 
 from cqs.errors import StoreUnavailable
 from cqs.model.message import Attribute, Message
@@ -38,8 +37,6 @@ from cqs.store.sqlite.jobs import Append, Delete, Job, Leases, run_batch
 from cqs.store.sqlite.schema import connect
 from cqs.store.sqlite.writer import Writer
 from cqs.util.frames import READ_BYTES, framed, take_frames
-
-_ATTRIBUTES = Message.__struct_fields__.index("attributes")
 
 
 def serve(link: socket.socket, file: Path) -> None:
@@ -56,7 +53,7 @@ def serve(link: socket.socket, file: Path) -> None:
     while incoming := link.recv(READ_BYTES):
         held += incoming
         for data in take_frames(held):
-            jobs = list(map(_restore_job, marshal.loads(data)))
+            jobs = list(map(_restore_job, msgspec.msgpack.decode(data)))
             _reply(link, writer, run_batch(writer.run, jobs, traceback.print_exc))
 
 
@@ -65,23 +62,24 @@ def _reply(link: socket.socket, writer: Writer, results: Sequence[object]) -> No
     link.sendall(framed(pickle.dumps(reply)))
 
 
-def _restore_job(flat: tuple[Any, ...]) -> Job:
+def _restore_job(flat: list[Any]) -> Job:
     if flat[0] == "append":
-        parts = [
-            (storage_id, [_restore_message(one) if one[_ATTRIBUTES] else Message(*one) for one in fields])
-            for storage_id, fields in flat[1]
-        ]
-        return Append(parts, [(key, Held(*held)) for key, held in flat[2]], flat[3])
+        parts = [(storage_id, [_restore_message(*one) for one in messages]) for storage_id, messages in flat[1]]
+        claims = [(tuple(key), Held(int.from_bytes(address), *rest)) for key, address, *rest in flat[2]]
+        return Append(parts, claims, flat[3] and tuple(flat[3]))
     if flat[0] == "delete":
-        return Delete(flat[1])
+        return Delete(list(map(int.from_bytes, flat[1])))
     if flat[0] == "leases":
-        return Leases([Lease(*fields) for fields in flat[1]])
+        return Leases([Lease(int.from_bytes(address), *rest) for address, *rest in flat[1]])
     job: Job = pickle.loads(flat[1])
     return job
 
 
-def _restore_message(fields: tuple[Any, ...]) -> Message:
-    return replace(Message(*fields), attributes=tuple(Attribute(*one) for one in fields[_ATTRIBUTES]))
+def _restore_message(
+    address: bytes, body: str, sent_ms: int, visible_ms: int, sender_id: str, attributes: list[Any], *rest: Any
+) -> Message:
+    restored = tuple([Attribute(**one) for one in attributes])
+    return Message(int.from_bytes(address), body, sent_ms, visible_ms, sender_id, restored, *rest)
 
 
 def _bind_quickly() -> None:
