@@ -47,8 +47,8 @@ from cqs.util.failures import isolate, report_failure, report_progress
 from cqs.util.loops import Loop, Sleep
 
 SHARDS_MAX, MESSAGES_MAX = 100, 1_000
-PAUSE_MIN_MS, PAUSE_MAX_MS = 5, 50
-"""The bounds of a pause where the cache is in this process, and a poll costs nothing."""
+PAUSE_MIN_MS, PAUSE_MAX_MS = 5, 200
+"""The bounds of a pause on a node that takes turns with no other."""
 TURN_MS, STAND_IN_MS = 200, 50
 """The length of a node's turn, in which the cache servers are polled once, and how much later its stand-in checks."""
 SLOW_CHECK_S = 0.5
@@ -119,7 +119,7 @@ def _compute_pause_ms(cluster: Cluster, now_ms: int, wait_ms: float) -> float:
     me, others = cluster.membership.me, cluster.membership.others
     peers = [one.name for one in others if one.is_open and (one.servers, one.lost) == (me.servers, me.lost)]
     if not peers:
-        return min(max(wait_ms, PAUSE_MIN_MS), PAUSE_MAX_MS if cluster.router is None else TURN_MS)
+        return min(max(wait_ms, PAUSE_MIN_MS), PAUSE_MAX_MS)
     round_ms, start_ms = (len(peers) + 1) * TURN_MS, sum(name < me.name for name in peers) * TURN_MS
     since_ms = (now_ms - start_ms + PAUSE_MIN_MS) % round_ms - PAUSE_MIN_MS
     if since_ms + wait_ms < TURN_MS:

@@ -3,6 +3,7 @@ so that tests can run every rule that depends on time under a simulated clock.""
 
 import asyncio
 import time
+from collections.abc import Coroutine
 from typing import Protocol
 
 
@@ -29,8 +30,8 @@ class SystemClock:
     def now_ms(self) -> int:
         return time.time_ns() // 1_000_000
 
-    async def sleep(self, duration_s: float) -> None:
-        await asyncio.sleep(duration_s)
+    def sleep(self, duration_s: float) -> Coroutine[object, None, None]:
+        return asyncio.sleep(duration_s)
 
 
 class RemoteClock(SystemClock):

@@ -134,7 +134,7 @@ class _Supervisor:
                 loop.wake.clear()
             run.begin_step()
             sleep = loop.step()
-            if isinstance(sleep, Awaitable):
+            if sleep is not None and not isinstance(sleep, Sleep):
                 sleep = await sleep
             run.end_step()
             if self._logged is not None:
@@ -145,11 +145,10 @@ class _Supervisor:
                 return
             await self._pause(loop.period_s if sleep is None else sleep.duration_s)
 
-    async def _pause(self, duration_s: float) -> None:
+    def _pause(self, duration_s: float) -> Awaitable[None]:
         if self._loop.wake is None or not duration_s:
-            await self._loop.clock.sleep(duration_s)
-        else:
-            await wait_for_any(self._loop.wake, wait_s=duration_s)
+            return self._loop.clock.sleep(duration_s)
+        return wait_for_any(self._loop.wake, wait_s=duration_s)
 
     def _fail(self, error: Exception) -> None:
         """Counts and logs a failed step. An outage of the store or of Redis stops many loops, and has its own

@@ -293,7 +293,7 @@ class MemoryCache:
         return self._vesting.take(self._clock.now_ms(), limit)
 
     async def vesting_wait_ms(self) -> int | None:
-        next_ms = self._vesting.next_ms()
+        next_ms = self._vesting.get_earliest_ms()
         return None if next_ms is None else max(0, next_ms - self._clock.now_ms())
 
     async def next_vesting_ms(self) -> int | None:

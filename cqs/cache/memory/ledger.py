@@ -88,6 +88,8 @@ class DueIndex:
         while self._times:
             due_ms = self._times[0]
             addresses = self._by_ms[due_ms]
+            if self._entries.keys().isdisjoint(addresses):
+                addresses.clear()
             while addresses:
                 entry = self._entries.get(addresses[0])
                 if entry is not None and _is_hidden_until(entry, due_ms):

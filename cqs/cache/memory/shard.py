@@ -48,7 +48,7 @@ from cqs.model.sharding.shard import Shard
 
 PEEK_BATCH = 20_000
 _POPS_SWEEP_EVERY = 64
-_READY = Residency.READY
+_READY, _DELAYED = Residency.READY, State.DELAYED
 _NONE: frozenset[int] = frozenset()
 
 
@@ -442,12 +442,12 @@ class MemoryShard:
     def counts(self, now_ms: int) -> Counts:
         ledger = self.ledger
         head = ledger.order.head()
-        sample = chain((head, ledger.due.first()), islice(ledger.entries.values(), AGE_SAMPLE))
+        sample = filter(None, (head, ledger.due.first(), *islice(ledger.entries.values(), AGE_SAMPLE)))
         return Counts(
             ready=ledger.ready,
             in_flight=ledger.in_flight,
             delayed=ledger.delayed,
-            oldest_ms=min((one.sent_ms for one in sample if one and one.state is not State.DELAYED), default=None),
+            oldest_ms=min([one.sent_ms for one in sample if one.state is not _DELAYED], default=None),
             head_ms=None if head is None else head.sent_ms,
             groups_in_flight=ledger.order.groups_in_flight,
             noisy_groups=ledger.order.noisy_groups(now_ms),

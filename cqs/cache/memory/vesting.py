@@ -73,6 +73,10 @@ class VestingIndex:
             self.settle(shard, next_ms)
         return taken
 
+    def get_earliest_ms(self) -> int | None:
+        """Returns a time before which no shard has work; None means never. Unlike `next_ms`, it asks no shard."""
+        return None if (shard := self._first()) is None else shard.vesting_ms
+
     def next_ms(self) -> int | None:
         """Returns when the first shard has work; None means never."""
         while (shard := self._first()) is not None:

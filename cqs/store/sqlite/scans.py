@@ -19,16 +19,16 @@ _WITH_LEASES = (
     f"SELECT {_COLUMNS}, hidden_until_ms, receive_count, first_receive_ms, receive_number"
     " FROM messages LEFT JOIN leases USING (id)"
 )
-_FROM_START = "WHERE queue = ?1 AND id >= ?2 AND (id > ?2 OR tail >= ?3) ORDER BY id LIMIT ?4"
+_FROM_START = "WHERE queue = ?1 AND id BETWEEN ?2 AND ?4 AND (id > ?2 OR tail >= ?3) ORDER BY id LIMIT ?5"
 
 
 def read_page(
-    storage_id: int, start: int, limit: int, has_leases: bool, connection: sqlite3.Connection
+    storage_id: int, start: int, limit: int, has_leases: bool, connection: sqlite3.Connection, end: int = ids.END
 ) -> list[Stored]:
-    """Returns the first `limit` messages from the address `start` on."""
+    """Returns the first `limit` messages from the address `start` on, and below `end`."""
     select = f"{_WITH_LEASES if has_leases else _WITHOUT_LEASES} {_FROM_START}"
-    found = connection.execute(select, (storage_id, ids.key_of(start), ids.tail_of(start), limit))
-    return [rows.describe(*row) for row in found]
+    found = connection.execute(select, (storage_id, ids.key_of(start), ids.tail_of(start), ids.key_of(end), limit))
+    return [one for row in found if (one := rows.describe(*row)).address < end]
 
 
 def find_oldest(starts: Sequence[tuple[int, Sequence[int], int]], connection: sqlite3.Connection) -> dict[int, int]:

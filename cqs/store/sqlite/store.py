@@ -225,9 +225,10 @@ class SqliteStore:
         self, queue: Queue, start: int = 0, end: int = ids.END, *, has_leases: bool = True
     ) -> AsyncGenerator[list[Stored]]:
         while start < end:
-            found = await self.executors.read(partial(scans.read_page, queue.storage_id, start, scans.PAGE, has_leases))
-            start = found[-1].address + 1 if len(found) == scans.PAGE else end
-            if page := [one for one in found if one.address < end]:
+            read_page = partial(scans.read_page, queue.storage_id, start, scans.PAGE, has_leases, end=end)
+            page = await self.executors.read(read_page)
+            start = page[-1].address + 1 if len(page) == scans.PAGE else end
+            if page:
                 yield page
 
     async def scan_oldest(self, starts: Sequence[tuple[Queue, int]]) -> AsyncIterator[tuple[int, int]]:

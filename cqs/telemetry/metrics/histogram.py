@@ -16,6 +16,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable
 from functools import cache
 from itertools import accumulate
+from math import ceil
 
 from cqs.telemetry.metrics.declarations import MESSAGE_TIME_BOUNDS, Metric
 
@@ -142,11 +143,21 @@ class CallTimes(Histogram):
         """Returns the median and the 99th percentile, in ms, of the calls since the last look, and resets the counts.
         Both are the ends of buckets, at most a quarter too high (plus 4 µs), and at most 7.5 s. Both are 0 if there
         were no calls."""
-        if not self.count:
+        if self._total:
+            half_ns, most_ns = self.quantile(0.5) + 1, self.quantile(0.99) + 1
+            self._counts, self._total = [0] * BUCKETS, 0
+        elif self.pending:  # Too few to have been folded, so only two of them need a bucket.
+            times = sorted(self.pending)
+            self.pending.clear()
+            half_ns, most_ns = _find_end_ns(times, 0.5), _find_end_ns(times, 0.99)
+        else:
             return 0.0, 0.0
-        half_ns, most_ns = self.quantile(0.5) + 1, self.quantile(0.99) + 1
-        self._counts, self._total = [0] * BUCKETS, 0
         return half_ns / 1_000_000, most_ns / 1_000_000
+
+
+def _find_end_ns(times: list[int], share: float) -> int:
+    """Returns the end of the bucket in which that share of the sorted times is reached."""
+    return _LAST_NS[bisect_left(_LAST_NS, times[ceil(share * len(times)) - 1], hi=BUCKETS - 2)] + 1
 
 
 class IntervalHistogram:

@@ -9,6 +9,7 @@ fields are 75,072 bytes per queue, whatever its activity. A period without a sam
 
 from array import array
 from collections.abc import Iterable, Sequence
+from itertools import compress
 from math import isnan, nan
 
 import msgspec
@@ -119,7 +120,8 @@ class _Level:
         if slot == self.slot and not isnan(self.cells[start]):
             self._combine(start, values, sums)
             return
-        self._clear_up_to(slot)
+        if slot > self.slot + 1:  # The periods in between have no samples.
+            self._clear(range(max(self.slot + 1, slot - self.size), slot))
         self.slot = slot
         self.cells[start : start + self.width] = array("f", values)
 
@@ -154,12 +156,11 @@ class _Level:
 
     def _combine(self, start: int, values: Sequence[float], sums: int) -> None:
         cells = self.cells
-        for place, value in enumerate(values, start):
-            cells[place] = cells[place] + value if place < start + sums else max(cells[place], value)
-
-    def _clear_up_to(self, slot: int) -> None:
-        """Clears the periods without samples."""
-        self._clear(range(max(self.slot + 1, slot - self.size), slot))
+        for place in compress(range(len(values)), values):  # A zero changes neither a sum nor a peak.
+            if place < sums:
+                cells[start + place] += values[place]
+            elif values[place] > cells[start + place]:
+                cells[start + place] = values[place]
 
     def _forget_after(self, slot: int) -> None:
         """Clears the slots after `slot`, which are in the future since the clock was set back."""
