@@ -68,7 +68,7 @@ class State(StrEnum):
     IN_FLIGHT = "in_flight"
 
 
-class Entry(msgspec.Struct, gc=False, kw_only=True):
+class Entry(msgspec.Struct, gc=False):
     """Describes one message as the cache stores it. A backend may keep the object passed to `put` or `fill`, and
     changes only the fields below the line."""
 
@@ -142,7 +142,7 @@ class BackoffRule(msgspec.Struct, frozen=True):
         return self.backoff.compute_delay_ms(receive_count, receive_number)
 
 
-class TakeRequest(msgspec.Struct, frozen=True, kw_only=True):
+class TakeRequest(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """Describes what a receive asks of the cache. An empty `request_id` turns replays off. On a FIFO shard it is the
     ReceiveRequestAttemptId: a repeat within `replay_ms` returns the same messages and receive numbers and restarts
     their visibility timeout. If one of them was deleted or changed or has timed out since, it is a new receive. An

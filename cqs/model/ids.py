@@ -174,19 +174,23 @@ class Addresses:
         """Returns a new address, above every earlier one, in a partition below `partition_count`."""
         return self.take(1, partition_count)[0]
 
-    def take(self, count: int, partition_count: int = 1, queue: Hashable = None, senders: int = 1) -> list[int]:
+    def take(
+        self, count: int, partition_count: int = 1, queue: Hashable = None, senders: int = 1, now_ms: int = 0
+    ) -> list[int]:
         """Returns `count` new consecutive addresses in one partition, and at least one. `senders` is the number of
-        processes that may be sending to the queue."""
-        key = max(self._clock.now_ms() << COUNTER_BITS, self._key + 1)
-        partition = 0
+        processes that may be sending to the queue. `now_ms` is the time, if the caller has just read it."""
+        key, tail = (now_ms or self._clock.now_ms()) << COUNTER_BITS, self._incarnation
+        if key <= self._key:
+            key = self._key + 1
         if partition_count > 1:
             partition = self._choose_partition(key >> COUNTER_BITS, queue, count * senders) % partition_count
-        address = key << _TAIL_BITS | partition << INCARNATION_BITS | self._incarnation
+            tail |= partition << INCARNATION_BITS
+        address = key << _TAIL_BITS | tail
         addresses = [address]
         while len(addresses) < count:
             address += _STEP
             addresses.append(address)
-        self._key = key + len(addresses) - 1
+        self._key = key + (len(addresses) - 1)
         return addresses
 
     def _choose_partition(self, now_ms: int, queue: Hashable, count: int) -> int:

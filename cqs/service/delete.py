@@ -13,7 +13,7 @@ go to another consumer while the delete is on its way to the store:
     store.delete … acknowledged                              … still works on it
 """
 
-from collections.abc import Awaitable, Mapping, Sequence
+from collections.abc import Awaitable, Sequence
 from functools import partial
 from time import perf_counter_ns
 
@@ -69,37 +69,35 @@ def delete_all(engine: Engine, parts: Sequence[tuple[Queue, Sequence[str]]]) -> 
 async def _delete_parts(engine: Engine, parts: Sequence[_Part]) -> list[Errors | CqsError]:
     started_ns = perf_counter_ns()
     results: list[Errors | CqsError] = []
-    writes: dict[int, tuple[Queue, list[int]]] = {}
-    accepted: dict[int, dict[int, Receipt]] = {}
+    writes: list[tuple[Queue, list[int]]] = []
+    accepted: list[tuple[int, list[Receipt]]] = []
     path: WritePath | Archive = engine.coherence.write_path
-    for number, (queue, handles, receipts) in enumerate(parts):
+    for queue, handles, receipts in parts:
         errors: Errors = [None] * len(handles)
-        leased: dict[int, Receipt] = {}
-        for index, receipt in enumerate(receipts):
-            if receipt is None:
-                errors[index] = ReceiptHandleIsInvalid(handles[index])
-            elif receipt.receive_number != POPPED:
-                leased[index] = receipt
+        if not all(receipts):
+            errors = [None if one else ReceiptHandleIsInvalid(handles[index]) for index, one in enumerate(receipts)]
+        leased = [one for one in receipts if one is not None and one.receive_number != POPPED]
         if queue.settings.is_fifo and leased:
             try:
                 expired = await _fence(engine, queue, leased)
             except CqsError as error:
                 results.append(error)
                 continue
-            for index in expired:
-                errors[index] = ReceiptHandleExpired(handles[index])
-                del leased[index]
-        results.append(errors)
+            for index, one in enumerate(receipts if expired else ()):
+                if one in expired:
+                    errors[index] = ReceiptHandleExpired(handles[index])
+                    leased.remove(one)
         if leased:
-            writes[number] = queue, [one.address for one in leased.values()]
-            accepted[number] = leased
+            writes.append((queue, [one.address for one in leased]))
+            accepted.append((len(results), leased))
             if queue.flow is not None and queue.flow.archive:
                 path = engine.coherence.archive
+        results.append(errors)
     if not writes:
         return results
-    currents = await path.delete_all(list(writes.values()))
+    currents = await path.delete_all(writes)
     took_ns, now_ms = perf_counter_ns() - started_ns, engine.clock.now_ms()
-    for index, number in enumerate(writes):
+    for index, (number, leased) in enumerate(accepted):
         (queue, handles, receipts), current = parts[number], currents[index]
         if not isinstance(current, Queue):
             results[number] = current
@@ -108,16 +106,15 @@ async def _delete_parts(engine: Engine, parts: Sequence[_Part]) -> list[Errors |
         else:
             stats = engine.metrics.queues.in_use[queue.key]
             stats.delete_times.observe(took_ns)
-            stats.processing.observe_all([now_ms - one.received_ms for one in accepted[number].values()])
+            stats.processing.observe_all([now_ms - one.received_ms for one in leased])
     return results
 
 
-async def _fence(engine: Engine, queue: Queue, leased: Mapping[int, Receipt]) -> list[int]:
-    """Makes FIFO leases last for at least FENCE_MS, and returns the keys of the receipts whose lease is already
-    over."""
-    tickets = [Ticket(one.address, one.receive_number) for one in leased.values()]
+async def _fence(engine: Engine, queue: Queue, leased: Sequence[Receipt]) -> set[Receipt]:
+    """Makes FIFO leases last for at least FENCE_MS, and returns the receipts whose lease is already over."""
+    tickets = [Ticket(one.address, one.receive_number) for one in leased]
     outcomes = await engine.coherence.lease_path.fence(queue, tickets, FENCE_MS)
-    return [index for index, outcome in zip(leased, outcomes, strict=True) if outcome is Outcome.STALE]
+    return {leased[index] for index, outcome in enumerate(outcomes) if outcome is Outcome.STALE}
 
 
 async def _route(

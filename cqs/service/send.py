@@ -159,7 +159,7 @@ async def send_all(engine: Engine, parts: Sequence[Part], *, needs_digests: bool
     appends = []
     messages: list[Message] = []
     for queue, sender_id, inputs in parts:
-        addresses = write_path.allocate_addresses(queue, len(inputs))
+        addresses = write_path.allocate_addresses(queue, len(inputs), now_ms)
         own = _build_messages(queue.settings, inputs, addresses, sender_id, now_ms)
         appends.append((queue, own))
         messages += own
@@ -318,20 +318,22 @@ def _as_duplicate(sent: Sent, first: Message) -> Sent:
 def _build_messages(
     settings: Settings, inputs: Sequence[MessageInput], addresses: Sequence[int], sender_id: str, now_ms: int
 ) -> list[Message]:
-    messages, is_encrypted = [], settings.asks_for_encryption
+    messages, is_fifo, is_encrypted = [], settings.is_fifo, settings.asks_for_encryption
     for index, given in enumerate(inputs):
-        delay_ms = given.delay_ms if given.delay_ms is not None and not settings.is_fifo else settings.delay_ms
+        delay_ms = settings.delay_ms if is_fifo or given.delay_ms is None else given.delay_ms
+        visible_ms = now_ms + delay_ms if delay_ms else 0
+        dedup_id = message_rules.dedup_id_of(given, settings) if is_fifo else None
         message = Message(
-            address=addresses[index],
-            body=given.body,
+            addresses[index],
+            given.body,
+            now_ms,
+            visible_ms,
+            sender_id,
+            given.attributes,
+            given.trace_header,
+            given.group,
+            dedup_id,
             md5=given.md5 or digests.raw_of_body(given.body),
-            sent_ms=now_ms,
-            visible_ms=now_ms + delay_ms if delay_ms else 0,
-            sender_id=sender_id,
-            attributes=given.attributes,
-            trace_header=given.trace_header,
-            group=given.group,
-            dedup_id=message_rules.dedup_id_of(given, settings) if settings.is_fifo else None,
             invocation=given.invocation,
             is_encrypted=is_encrypted or given.is_encrypted,
         )

@@ -22,8 +22,8 @@ class LeaseBuffer:
         """Buffers the leases until LEASE_SOON_MS have passed at most, or the buffer is full."""
         pending = self._pending
         for lease in leases:
-            known = pending.get(lease.address)
-            if known is None or known.receive_number <= lease.receive_number:
+            known = pending.setdefault(lease.address, lease)
+            if known is not lease and known.receive_number <= lease.receive_number:
                 pending[lease.address] = lease
         if len(pending) >= PENDING_MAX:
             self.flush()

@@ -93,7 +93,7 @@ class Attempts:
     def keep(self, request: TakeRequest, received: Sequence[Received], ledger: Ledger, now_ms: int) -> list[int]:
         """Records each call's share of a take, and returns the addresses that superseded attempts have taken."""
         take = _Take(request, [one.address for one in received], received[-1].receive_number, now_ms, ledger)
-        for invocation in request.invocations:
+        for invocation in request.invocations if self._calls else ():
             if invocation is not None and invocation.key in self._calls:
                 return self._index(take)
         self._log.append(take)

@@ -17,7 +17,7 @@ oldest messages keep theirs, because they are taken first.
 from collections.abc import Callable, Iterator, Sequence
 from copy import copy
 from dataclasses import dataclass
-from heapq import heappop, heappush
+from heapq import heapify, heappop, heappush
 from itertools import chain
 from math import inf
 
@@ -71,16 +71,17 @@ class DueIndex:
         self._times: list[int] = []
         self._pushes_left = _SLACK
 
-    def push(self, entry: Entry) -> None:
-        """Adds a message under its new `visible_ms`."""
-        addresses = self._by_ms.get(entry.visible_ms)
-        if addresses is None:
-            self._by_ms[entry.visible_ms] = [entry.address]
-            heappush(self._times, entry.visible_ms)
+    def push(self, addresses: list[int], due_ms: int) -> None:
+        """Adds messages under their new `visible_ms`. It may keep the list."""
+        if (known := self._by_ms.get(due_ms)) is None:
+            heapify(addresses)
+            self._by_ms[due_ms] = addresses
+            heappush(self._times, due_ms)
         else:
-            heappush(addresses, entry.address)
-        self._pushes_left -= 1
-        if not self._pushes_left:
+            for address in addresses:
+                heappush(known, address)
+        self._pushes_left -= len(addresses)
+        if self._pushes_left <= 0:
             self._sweep()
 
     def first(self) -> Entry | None:
@@ -215,19 +216,20 @@ class Ledger:
         return kept
 
     def lease(self, entry: Entry, until_ms: int, now_ms: int) -> Received:
-        """Puts the message that `order.next` returned in flight, under the next receive number."""
-        number = self.number = self.number + 1
+        """Puts the message that `order.next` returned in flight, under the next receive number. `schedule` must
+        follow, unless the lease ends at once."""
+        entry.receive_number = self.number = self.number + 1
         self.ready -= 1
         self.in_flight += 1
-        entry.receive_number = number
-        entry.state = _IN_FLIGHT
-        entry.visible_ms = until_ms
+        entry.state, entry.visible_ms = _IN_FLIGHT, until_ms
         self.order.start(entry, now_ms)
-        if until_ms > now_ms:
-            self.due.push(entry)
-            if until_ms < self.vesting_ms:
-                self._vesting.expect(self, until_ms)
         return to_received(entry, now_ms)
+
+    def schedule(self, addresses: list[int], until_ms: int) -> None:
+        """Has `reveal` find these messages, which are hidden until that time."""
+        self.due.push(addresses, until_ms)
+        if until_ms < self.vesting_ms:
+            self._vesting.expect(self, until_ms)
 
     def lease_again(self, entry: Entry, until_ms: int, now_ms: int) -> None:
         """Puts a ready message in flight from the middle of the ready queue, under the receive number it already has.
@@ -278,9 +280,7 @@ class Ledger:
     def hide(self, entry: Entry, until_ms: int) -> None:
         """Keeps a delayed or in-flight message hidden until `until_ms`."""
         entry.visible_ms = until_ms
-        self.due.push(entry)
-        if until_ms < self.vesting_ms:
-            self._vesting.expect(self, until_ms)
+        self.schedule([entry.address], until_ms)
 
     def back_off(self, entry: Entry, ended_ms: int, rule: BackoffRule, now_ms: int) -> bool:
         """Delays a message whose lease has ended at `ended_ms`. Returns False, and does nothing, if the message is not
@@ -325,26 +325,28 @@ class Ledger:
 
     def remove(self, addresses: Sequence[int], now_ms: int) -> int:
         """Removes the messages from the shard, whatever their state. Returns how many it had."""
-        known, before = self.entries, len(self.entries)
+        known, before, freed = self.entries, len(self.entries), 0
         for address in addresses:
             entry = known.pop(address, None)
             if entry is None:
                 continue
             if entry.message is not None:
-                size, entry.message = cost(entry.message), None
-                self._bodies.free_bytes += size
-                self._body_bytes -= size
-            state, entry.state = entry.state, _IN_FLIGHT  # A ready queue that still refers to it skips it.
-            if state is _IN_FLIGHT:
+                freed += cost(entry.message)
+                entry.message = None
+            if entry.state is _IN_FLIGHT:
                 self.in_flight -= 1
                 self.order.finish(entry, now_ms)
-            elif state is _READY:
+                continue
+            state, entry.state = entry.state, _IN_FLIGHT  # A ready queue that still refers to it skips it.
+            if state is _READY:
                 self.ready -= 1
                 self.order.leave(entry, now_ms)
             else:
                 self.delayed -= 1
                 if self._holds_group(entry):
                     self.order.finish(entry, now_ms)
+        self._bodies.free_bytes += freed
+        self._body_bytes -= freed
         return before - len(known)
 
     def remove_next(self, entry: Entry) -> None:
@@ -382,8 +384,8 @@ class Ledger:
         return entries
 
     def _make_ready(self, entry: Entry) -> None:
-        entry.state = _READY
-        entry.visible_ms = 0
+        if entry.visible_ms or entry.state is not _READY:
+            entry.state, entry.visible_ms = _READY, 0
         self.ready += 1
         if entry.sent_ms + self.retention_ms < self.vesting_ms:
             self._vesting.expect(self, entry.sent_ms + self.retention_ms)

@@ -111,7 +111,7 @@ class MemoryShard:
         `entries` has."""
         ledger, living = self.ledger, []
         for entry in entries:
-            if entry.receive_number > ledger.number:
+            if entry.receive_number and entry.receive_number > ledger.number:
                 ledger.number = entry.receive_number
             if entry.address > self._highest_removed or not self.is_removed(entry.address):
                 living.append(entry)
@@ -260,7 +260,7 @@ class MemoryShard:
         expired: list[int] = []
         sent_max_ms = now_ms - request.retention_ms
         until_ms = now_ms + request.visibility_ms
-        receive_count_max = request.receive_count_max or NEVER_MS
+        receive_count_max = request.receive_count_max
         while len(received) < room and len(dead) < DEAD_BATCH_MAX and len(expired) < EXPIRED_BATCH_MAX:
             entry = order.next(now_ms)
             if entry is None:
@@ -268,20 +268,24 @@ class MemoryShard:
             if entry.sent_ms <= sent_max_ms:
                 expired.append(entry.address)
                 ledger.remove_next(entry)
-            elif entry.receive_count >= receive_count_max:
+            elif 0 < receive_count_max <= entry.receive_count:
                 dead.append(ledger.lease(entry, now_ms + DEAD_LEASE_MS, now_ms))
             else:
                 entry.receive_count += 1
                 entry.first_receive_ms = entry.first_receive_ms or now_ms
                 received.append(ledger.lease(entry, until_ms, now_ms))
         order.close_turn()
+        if dead:
+            ledger.schedule([one.address for one in dead], now_ms + DEAD_LEASE_MS)
         if interval_us and received:
             self.paced_us = slot_us + (len(received) - 1) * interval_us
         if request.visibility_ms <= 0:
             self._end_leases([ledger.entries[one.address] for one in received], now_ms, request.backoff, now_ms)
-        elif request.request_id and received:
-            self._replays = self._replays or Replays(ledger)
-            self._replays.keep(request, received, now_ms)
+        elif received:
+            ledger.schedule([one.address for one in received], until_ms)
+            if request.request_id:
+                self._replays = self._replays or Replays(ledger)
+                self._replays.keep(request, received, now_ms)
         return Taken(received, dead, expired)
 
     def would_replay(self, request: TakeRequest, now_ms: int) -> bool:
@@ -377,8 +381,8 @@ class MemoryShard:
         if self.skips and self.residency is _READY:
             unknown = {one for one in addresses if one not in self.ledger.entries and not self.is_removed(one)}
             self.skips.change -= len(unknown)
+        self._removed.update(addresses)
         for address in addresses:
-            self._removed.add(address)
             if address > self._highest_removed:
                 self._highest_removed = address
         return self.ledger.remove(addresses, now_ms)

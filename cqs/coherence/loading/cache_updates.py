@@ -42,8 +42,8 @@ class CacheUpdates(Mechanism):
         their put records their invocations (`cqs.cache.sends`)."""
         entries, kind, is_fifo = [], SentEntry if is_send else Entry, queue.settings.is_fifo
         for one in messages:
-            entry = kind(address=one.address, sent_ms=one.sent_ms, group=one.group, sequence=one.sequence, message=one)
-            if type(entry) is SentEntry:
+            entry = kind(one.address, one.sent_ms, one.group, one.sequence, one)
+            if is_send and type(entry) is SentEntry:
                 entry.invocation = one.invocation
             if is_fifo or one.visible_ms:
                 self.entries.delay(queue, entry, one)

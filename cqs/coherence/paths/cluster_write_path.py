@@ -48,10 +48,11 @@ class ClusterWritePath(WritePath):
         self._puts = Coalescer()
         self._recorder = self.retries if isinstance(self.retries, ClusterRetries) else None
 
-    def allocate_addresses(self, queue: Queue, count: int) -> list[int]:
+    def allocate_addresses(self, queue: Queue, count: int, now_ms: int = 0) -> list[int]:
         membership = self.cluster.membership
         membership.check()
-        return self.shared.addresses.take(count, self.store.partition_count, queue.storage_id, len(membership.nodes))
+        senders = len(membership.nodes)
+        return self.shared.addresses.take(count, self.store.partition_count, queue.storage_id, senders, now_ms)
 
     def activate(self, queue: Queue) -> Coroutine[None, None, None]:
         """Marks the queue. No queue of a cluster is idle or counts as written, so this precedes every append."""

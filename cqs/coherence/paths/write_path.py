@@ -51,11 +51,12 @@ class WritePath(Mechanism):
         super().__post_init__()
         self._appends, self._deletes = self.metrics.store.of("append"), self.metrics.store.of("delete")
 
-    def allocate_addresses(self, queue: Queue, count: int) -> list[int]:
-        """Returns addresses for new messages. Raises ServiceUnavailable if this node may not accept messages."""
+    def allocate_addresses(self, queue: Queue, count: int, now_ms: int = 0) -> list[int]:
+        """Returns addresses for new messages; `now_ms` saves reading the clock. Raises ServiceUnavailable if this
+        node may not accept messages."""
         if self.exclusion.may_refuse:
             self.cluster.membership.check_serving()
-        return self.shared.addresses.take(count, self.store.partition_count, queue.storage_id)
+        return self.shared.addresses.take(count, self.store.partition_count, queue.storage_id, 1, now_ms)
 
     def append(self, queue: Queue, messages: Sequence[Message]) -> Awaitable[None]:
         """Adds messages to one standard queue; see `append_all`."""
