@@ -134,6 +134,7 @@ async def measure(count: int, options: Options, urls: Sequence[str], seconds: fl
         stack.enter_context(meter.attached())
         (leader,) = await stack.enter_async_context(serving(range(1), options, urls))
         await run_concurrently([partial(receive, leader, one, _SHORT_POLL, lambda: True) for one in queues], 8)
+        assert leader.coherence.sweep is not None
         while leader.coherence.sweep.unseen or not leader.cluster.leadership.is_held:  # noqa: ASYNC110
             await asyncio.sleep(1)
         engines = await stack.enter_async_context(serving(range(1, count), options, urls))

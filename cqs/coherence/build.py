@@ -22,7 +22,9 @@ from cqs.coherence.paths.archive import Archive
 from cqs.coherence.paths.cluster_write_path import ClusterWritePath
 from cqs.coherence.paths.dead_letters import DeadLetters
 from cqs.coherence.paths.fifo_path import FifoPath
+from cqs.coherence.paths.lease_changes import LeaseChanges
 from cqs.coherence.paths.lease_path import LeasePath
+from cqs.coherence.paths.poll_path import PollPath
 from cqs.coherence.paths.pools import Pools
 from cqs.coherence.paths.pop_path import PopPath
 from cqs.coherence.paths.read_ahead import ReadAhead
@@ -65,6 +67,7 @@ from cqs.coherence.state.windows import Windows
 from cqs.errors import OutcomeUnknown, StoreUnavailable
 from cqs.model.message import Attribute
 from cqs.model.queue import Queue
+from cqs.model.receipt import Receipts
 from cqs.model.sharding.shard import Shard
 from cqs.store.coordination import Announcement
 from cqs.store.interface import Store
@@ -74,13 +77,12 @@ from cqs.util.loops import Loop
 
 
 class Coherence:
-    """Holds one node's mechanisms that keep the cache consistent with the store. Other packages use only its methods
-    and the attributes that are declared here (`tests/unit/test_layers.py`)."""
+    """Holds one node's mechanisms that keep the cache consistent with the store. Other packages use only its methods,
+    the verbs of `_bind_verbs`, and the attributes that are declared here (`tests/unit/test_layers.py`)."""
 
-    # The paths of messages.
+    # The paths of messages, for pools, moves and the other work beside the verbs.
     write_path: WritePath
     fifo_path: FifoPath
-    read_path: ReadPath
     pop_path: PopPath
     lease_path: LeasePath
     pools: Pools
@@ -112,6 +114,8 @@ class Coherence:
         intent_log: IntentLog | None,
         on_queue_gone: Callable[[], None],
         read_pool_sequence: Callable[[Sequence[Attribute]], int],
+        receipts: Receipts,
+        in_flight_max: int,
         is_strict: bool,
         is_local: bool,
         is_retry_dedup_on: bool,
@@ -154,7 +158,7 @@ class Coherence:
         self.top_ups = build(TopUps)
         self.filler = build(Filler)
         self.deadlines = build(Deadlines, guard=self.clock_guard)
-        self.cross_dc = build(CrossDatacenter)
+        self.cross_dc = build(CrossDatacenter) if is_cluster else None
         self.updates = build(CacheUpdates)
         self.retries = Retries(shared)
         self.replaced_copies: ReplacedCopies | None = None
@@ -170,8 +174,8 @@ class Coherence:
         self.pages = build(Pages, leases=leases)
         self.fallback = build(Fallback, leases=leases, is_hint_on=not is_strict)
         self.repair = build(Repair, leases=leases)
-        self.handoff = build(Handoff)
-        self.sweep = build(Sweep)
+        self.handoff = build(Handoff) if is_cluster else None
+        self.sweep = build(Sweep) if is_cluster else None
         self.lost_leases = build(LostLeases)
         self.suspect = build(SuspectCache)
         self.without_cache = build(WithoutCache, searches=build(Searches), shares=build(RateShares))
@@ -189,6 +193,21 @@ class Coherence:
         self.abandoned_moves = build(AbandonedMoves) if is_cluster else None
         self.archive = build(Archive)
         self.dead_letters = build(DeadLetters)
+        self.poll_path = build(PollPath, receipts=receipts, in_flight_max=in_flight_max, is_local=is_local)
+        self.lease_changes = build(LeaseChanges, is_local=is_local)
+        self._bind_verbs()
+
+    def _bind_verbs(self) -> None:
+        """Names what sends, receives, deletes and changes of visibility ask for. As bound methods they cost no call."""
+        self.route, self.locate = self.router.route, self.router.locate
+        self.allocate = self.write_path.allocate_addresses
+        self.append, self.append_in_order = self.write_path.append_all, self.fifo_path.append_all
+        self.poll, self.release = self.poll_path.poll, self.read_path.release
+        self.fence, self.change_leases = self.lease_path.fence, self.lease_changes.change_all
+        self.delete, self.delete_to_archive = self.write_path.delete_all, self.archive.delete_all
+        # For a long poll that sleeps.
+        self.gets_wakeups, self.forward_wakeup = self.read_path.gets_wakeups, self.read_path.forward_wakeup
+        self.compute_pause_s = self.without_cache.searches.compute_pause_s
 
     def _build[M: Mechanism](self, kind: Callable[..., M], **given: object) -> M:
         """Builds a mechanism. Each field that is not `given` and has no default gets the attribute of its name."""
@@ -199,7 +218,7 @@ class Coherence:
         """Returns the background work that every engine runs."""
         parts = self.activity, self.repair, self.expiry, self.damaged
         loops = [*(part.build_loop() for part in parts), self.repair.build_lease_loop()]
-        if not self.marks:
+        if not (self.marks and self.sweep):
             return [*loops, self.idle.build_loop(), self.deadlines.build_loop()]
         searches = [self.replaced_copies.build_loop()] if self.replaced_copies else []
         return [self.marks.build_loop(), *loops, *self.sweep.build_loops(), *searches]
@@ -215,7 +234,8 @@ class Coherence:
 
     def record_cold_start(self, queues: Sequence[Queue]) -> None:
         """Has all these queues swept soon, since nobody knows which hold messages."""
-        self.sweep.unseen = queues
+        if self.sweep:
+            self.sweep.unseen = queues
 
     def record_heartbeat(self, began_s: float) -> None:
         if self.marks and self.peers:
@@ -225,12 +245,14 @@ class Coherence:
     async def send_handoffs(self) -> None:
         """Asks other nodes for the repairs that this one can't make. Like the next three, it raises StoreUnavailable,
         OutcomeUnknown."""
-        await self.handoff.send()
+        if self.handoff:
+            await self.handoff.send()
 
     async def apply_announcements(self, inbox: Sequence[Announcement], began_ms: int) -> None:
         """Brings the caches up to date with what other nodes and data centres have announced."""
-        await self.handoff.apply(inbox)
-        await self.cross_dc.step(inbox, began_ms)
+        if self.handoff and self.cross_dc:
+            await self.handoff.apply(inbox)
+            await self.cross_dc.step(inbox, began_ms)
 
     async def update_marks(self) -> None:
         """Brings this node's dirty marks up to date, and cleans up after dead nodes."""

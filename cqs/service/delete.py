@@ -18,9 +18,7 @@ from functools import partial
 from time import perf_counter_ns
 
 from cqs.cache.interface import Outcome, Ticket
-from cqs.coherence.paths.archive import Archive
 from cqs.coherence.paths.shard_router import call_by_shard
-from cqs.coherence.paths.write_path import WritePath
 from cqs.errors import (
     CqsError,
     ReceiptHandleExpired,
@@ -71,7 +69,7 @@ async def _delete_parts(engine: Engine, parts: Sequence[_Part]) -> list[Errors |
     results: list[Errors | CqsError] = []
     writes: list[tuple[Queue, list[int]]] = []
     accepted: list[tuple[int, list[Receipt]]] = []
-    path: WritePath | Archive = engine.coherence.write_path
+    write = engine.coherence.delete
     for queue, handles, receipts in parts:
         errors: Errors = [None] * len(handles)
         if not all(receipts):
@@ -91,11 +89,11 @@ async def _delete_parts(engine: Engine, parts: Sequence[_Part]) -> list[Errors |
             writes.append((queue, [one.address for one in leased]))
             accepted.append((len(results), leased))
             if queue.flow is not None and queue.flow.archive:
-                path = engine.coherence.archive
+                write = engine.coherence.delete_to_archive
         results.append(errors)
     if not writes:
         return results
-    currents = await path.delete_all(writes)
+    currents = await write(writes)
     took_ns, now_ms = perf_counter_ns() - started_ns, engine.clock.now_ms()
     for index, (number, leased) in enumerate(accepted):
         (queue, handles, receipts), current = parts[number], currents[index]
@@ -113,7 +111,7 @@ async def _delete_parts(engine: Engine, parts: Sequence[_Part]) -> list[Errors |
 async def _fence(engine: Engine, queue: Queue, leased: Sequence[Receipt]) -> set[Receipt]:
     """Makes FIFO leases last for at least FENCE_MS, and returns the receipts whose lease is already over."""
     tickets = [Ticket(one.address, one.receive_number) for one in leased]
-    outcomes = await engine.coherence.lease_path.fence(queue, tickets, FENCE_MS)
+    outcomes = await engine.coherence.fence(queue, tickets, FENCE_MS)
     return {leased[index] for index, outcome in enumerate(outcomes) if outcome is Outcome.STALE}
 
 
@@ -121,7 +119,7 @@ async def _route(
     engine: Engine, queue: Queue, handles: Sequence[str], receipts: Sequence[Receipt | None]
 ) -> list[Errors | CqsError]:
     """Deletes each message in the shard that its handle names."""
-    numbers = await engine.coherence.router.locate(queue, receipts)
+    numbers = await engine.coherence.locate(queue, receipts)
     pairs = list(zip(handles, receipts, strict=True))
     return [await call_by_shard(queue, numbers, pairs, partial(_delete_in_shard, engine))]
 

@@ -147,6 +147,8 @@ class Engine:
             intent_log=self.intent_log,
             on_queue_gone=lambda: self.moves.forget_orphans(self.registry),
             read_pool_sequence=read_sequence,
+            receipts=self.receipts,
+            in_flight_max=self.tuning.in_flight_max,
             is_strict=self.tuning.is_strict,
             is_local=self.tuning.is_local,
             is_retry_dedup_on=self.tuning.is_retry_dedup_on,

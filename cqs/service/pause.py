@@ -1,6 +1,6 @@
 """Pauses and resumes a queue's deliveries.
 
-A pause is part of the queue's definition, so it is durable and known to all nodes. Only `cqs.service.poll` obeys it:
+A pause is part of the queue's definition, so it is durable and known to all nodes. Only `Coherence.poll` obeys it:
 the cache and the store go on as if no consumer asked. A timed pause needs no write to end.
 
 A queue can have two kinds of pause at once. `Queue.paused_until_ms` is the later of their two ends.

@@ -1,4 +1,4 @@
-"""Implements ReceiveMessage. Equal receives share a poll (`cqs.service.poll`), and each gets its part of the messages.
+"""Implements ReceiveMessage. Equal receives share a poll (`Coherence.poll`), and each gets its part of the messages.
 
     receive_all ─► poll ─┬─ messages ──► the first receives get them, and the others are resumed for another poll
          ▲               └─ none ──────► short polls end, and long polls sleep (`cqs.service.wait`)
@@ -23,13 +23,13 @@ from collections.abc import Callable, Sequence
 
 from msgspec.structs import replace
 
+from cqs.coherence.paths.poll_path import Delivery, Polled, ReceiveRequest
 from cqs.errors import OverLimit, QueueDoesNotExist, RequestThrottled
 from cqs.model import limits
 from cqs.model.queue import Queue
 from cqs.model.sharding.routing import is_routed_by_group
 from cqs.service import message_rules
 from cqs.service.engine import Engine
-from cqs.service.poll import Delivery, Polled, ReceiveRequest, poll
 from cqs.service.wait import Receiver, Wait
 
 type Outcome = list[Delivery] | Exception | None
@@ -131,12 +131,12 @@ async def _look(
     )
     is_wanted = first.is_still_wanted
     if not will_wait and wait is None:
-        polled = await poll(engine, queue, joint, is_wanted)
+        polled = await engine.coherence.poll(queue, joint, is_wanted)
     else:
         missed = engine.waiters.watch(queue.uid)
         try:
-            polled = await poll(
-                engine, queue, joint, is_wanted, will_wait=wait is None, woken_for=wait.woken_for if wait else None
+            polled = await engine.coherence.poll(
+                queue, joint, is_wanted, will_wait=wait is None, woken_for=wait.woken_for if wait else None
             )
         finally:
             has_missed = engine.waiters.unwatch(queue.uid, missed)
@@ -238,14 +238,14 @@ def _is_known_empty(engine: Engine, queue: Queue, request: ReceiveRequest, first
         engine.waiters.is_known_empty(queue.uid, engine.clock.monotonic_s())
         and not (is_routed_by_group(queue) or queue.is_limited or queue.paused_until_ms)
         and not (request.is_pop or queue.is_single_delivery or (first.invocation and first.invocation.is_repeat))
-        and engine.coherence.read_path.gets_wakeups(queue)
+        and engine.coherence.gets_wakeups(queue)
     )
 
 
 def _may_hide_more(engine: Engine, queue: Queue) -> bool:
     """Returns whether the queue may have messages for which no receive is woken."""
     may_pace = queue.pool is not None and bool(queue.pool.tenant_rate or queue.pool.tenants)
-    return queue.is_limited or may_pace or not engine.coherence.read_path.gets_wakeups(queue)
+    return queue.is_limited or may_pace or not engine.coherence.gets_wakeups(queue)
 
 
 async def receive(
@@ -302,7 +302,7 @@ async def release(engine: Engine, queue: Queue, deliveries: Sequence[Delivery], 
     if received and received[0].is_pop:
         engine.listener.given_back(shard, received)
     else:
-        await engine.coherence.read_path.release(shard, received, attempt_id)
+        await engine.coherence.release(shard, received, attempt_id)
 
 
 def drop_contents(deliveries: list[Delivery]) -> None:

@@ -91,7 +91,7 @@ async def send_copy(engine: Engine, queue: Queue, given: MessageInput, sender_id
         if not (replaced or room):
             raise limit.refuse(engine, queue, 1)
         shard = queue.with_shard(find_shard(queue, "", given.group))
-        addresses = engine.coherence.write_path.allocate_addresses(shard, 1)
+        addresses = engine.coherence.allocate(shard, 1)
         (message,) = _build_messages(queue.settings, [given], addresses, sender_id, engine.clock.now_ms())
         await pool_send.append_copy(engine, shard, message, replaced)
     return _build_results([message], addresses, [0])[0]
@@ -155,11 +155,11 @@ def send_checked(
 async def send_all(engine: Engine, parts: Sequence[Part], *, needs_digests: bool = True) -> Sequence[Sent | SqsError]:
     """Stores one part, or several whose queues are joinable, in one commit. Returns the results in order; only a pool's
     can be errors. Raises as `send`."""
-    started_ns, now_ms, write_path = perf_counter_ns(), engine.clock.now_ms(), engine.coherence.write_path
+    started_ns, now_ms, coherence = perf_counter_ns(), engine.clock.now_ms(), engine.coherence
     appends = []
     messages: list[Message] = []
     for queue, sender_id, inputs in parts:
-        addresses = write_path.allocate_addresses(queue, len(inputs), now_ms)
+        addresses = coherence.allocate(queue, len(inputs), now_ms)
         own = _build_messages(queue.settings, inputs, addresses, sender_id, now_ms)
         appends.append((queue, own))
         messages += own
@@ -168,7 +168,7 @@ async def send_all(engine: Engine, parts: Sequence[Part], *, needs_digests: bool
     if queue.settings.is_fifo:
         sent = await _append_in_order(engine, appends, messages)
     else:
-        retries = engine.coherence.retries
+        retries = coherence.retries
         retries.begin(appends)
         try:
             if (call := messages[0].invocation) is not None and call.attempt > 1:
@@ -176,7 +176,7 @@ async def send_all(engine: Engine, parts: Sequence[Part], *, needs_digests: bool
             elif queue.pool is not None and not engine.tuning.is_strict:
                 sent = await _append_to_pool(engine, queue, messages)
             else:
-                await write_path.append_all(appends)
+                await coherence.append(appends)
                 addresses = [message.address for message in messages]
                 if needs_digests:
                     sent = _build_results(messages, addresses, [0] * len(messages))
@@ -262,7 +262,7 @@ def _route(
     """Chooses a shard for each checked message, and stores it there."""
     if queue.layout is None:
         return send_all(engine, [(queue, sender_id, inputs)])
-    numbers = engine.coherence.router.route(queue, producer, [given.group for given in inputs])
+    numbers = engine.coherence.route(queue, producer, [given.group for given in inputs])
     engine.meter.count_sends(queue, producer, numbers, map(message_rules.size_of, inputs))
     return call_by_shard(queue, numbers, inputs, lambda shard, own: send_all(engine, [(shard, sender_id, own)]))
 
@@ -276,7 +276,7 @@ async def _append_in_order(
         by_group = queue.settings.dedup_scope is DedupScope.GROUP
         requests = [Wanted((m.group or "") if by_group else "", m.dedup_id or "", m.address) for m in own]
         parts.append((queue, own, requests))
-    claims = await engine.coherence.fifo_path.append_all(parts, limits.DEDUP_WINDOW_MS)
+    claims = await engine.coherence.append_in_order(parts, limits.DEDUP_WINDOW_MS)
     return _build_results(messages, [claim.address for claim in claims], [claim.sequence for claim in claims])
 
 
@@ -290,7 +290,7 @@ async def _append_retries(engine: Engine, queue: Queue, messages: Sequence[Messa
             results = await _append_to_pool(engine, queue, fresh)
             of_pool = {one.address: result for one, result in zip(fresh, results, strict=True)}
         elif fresh:
-            await engine.coherence.write_path.append(queue, fresh)
+            await engine.coherence.append([(queue, fresh)])
     finally:
         found = [retries.withdrawn.pop(one.address, None) for one in messages]
     addresses = [(earlier or one).address for one, earlier in zip(messages, found, strict=True)]

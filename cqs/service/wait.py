@@ -14,10 +14,10 @@ from collections.abc import Callable
 from typing import Protocol
 
 from cqs.cache.long_poll import Waiter
+from cqs.coherence.paths.poll_path import Polled
 from cqs.model.invocation import Invocation
 from cqs.model.queue import Queue
 from cqs.service.engine import Engine
-from cqs.service.poll import Polled
 
 POLL_S = 1.0
 """The interval at which a queue's waiting receives together poll while nothing would wake them, because the cache can't
@@ -119,10 +119,10 @@ class Wait:
             owed.add(waiter.shard or 0)
         if owed and (latest := engine.registry.of_uid(self.queue.uid)):
             for number in owed:
-                engine.coherence.read_path.forward_wakeup(latest.with_shard(number))
+                engine.coherence.forward_wakeup(latest.with_shard(number))
 
     def _schedule_poll(self) -> None:
         """Has one of the queue's waiting receives poll soon, since they can't rely on a wake-up."""
         queue = self._engine.registry.get_newest(self.queue)
-        pause_s = self._engine.coherence.read_path.without_cache.searches.compute_pause_s(queue)
+        pause_s = self._engine.coherence.compute_pause_s(queue)
         self._engine.waiters.wake_within(queue.uid, max(POLL_S, pause_s))

@@ -11,8 +11,7 @@ from cqs.model.queue import Redrive
 from cqs.model.sharding.shard import shard_of
 from cqs.service import delete, queues
 from cqs.service.message_rules import MessageInput
-from cqs.service.poll import ReceiveRequest
-from cqs.service.receive import receive
+from cqs.service.receive import ReceiveRequest, receive
 from cqs.service.send import send
 from cqs.service.topics import topics
 from cqs.telemetry.event_listener import CompositeListener

@@ -1,6 +1,7 @@
 """Rules of the architecture that the import contracts in pyproject.toml can't express."""
 
 import ast
+import dis
 import re
 from graphlib import TopologicalSorter
 
@@ -11,6 +12,7 @@ from tests.unit.sources import sources
 
 _WIRE_NAMES = {"QueueUrl", "QueueUrls", "AmazonSQS", "X-Amz-Target", "x-amz-target", "x-amzn-query-error", "queue_url"}
 _COMPOSITION_ROOT = ("cqs.cli", "cqs.server", "cqs.config", "cqs.consumer", "cqs.client", "cqs.trigger")
+_VERBS = {one.argval for one in dis.get_instructions(Coherence._bind_verbs) if one.opname == "STORE_ATTR"}
 OURS = sources("cqs", "admin", "spark_jobs")
 SERVER = [source for source in OURS if not source.module.startswith(("cqs.testing", "spark_jobs", *_COMPOSITION_ROOT))]
 
@@ -107,8 +109,8 @@ def test_time_and_chance_come_in_as_parameters() -> None:
     assert not wrong, "\n".join(wrong)
 
 
-@pytest.mark.parametrize("operation", ["send", "receive", "poll", "delete", "visibility"])
-def test_message_operations_use_only_the_write_path_and_the_read_path(operation):
+@pytest.mark.parametrize("operation", ["send", "receive", "wait", "delete", "visibility"])
+def test_message_operations_use_only_the_verbs_of_coherence(operation):
     (source,) = [source for source in SERVER if source.module == f"cqs.service.{operation}"]
     attributes = [node for node in source.nodes if isinstance(node, ast.Attribute)]
     of_engine = {node.attr for node in attributes if _word(node.value) == "engine"}
@@ -124,19 +126,12 @@ def test_message_operations_use_only_the_write_path_and_the_read_path(operation)
         "tuning",
         "waiters",
     }
-    paths = {
-        "send": {"write_path", "fifo_path", "retries"},
-        "receive": {"read_path"},
-        "poll": {"read_path", "pop_path"},
-        "delete": {"write_path", "lease_path", "archive"},
-        "visibility": {"lease_path"},
-    }
-    assert of_coherence - {"router"} == paths[operation]
+    assert of_coherence - _VERBS == ({"retries"} if operation == "send" else set())
     assert not re.findall(r"(?i)\b(?:cluster|epoch|mark|home|shard_of)s?\b", source.text)
 
 
 def test_other_packages_use_the_face_of_coherence_and_nothing_else():
-    face = {name for name in (*Coherence.__annotations__, *vars(Coherence)) if not name.startswith("_")}
+    face = {name for name in (*Coherence.__annotations__, *vars(Coherence), *_VERBS) if not name.startswith("_")}
     used = {
         node.attr
         for source in OURS

@@ -4,10 +4,16 @@ A dead letter keeps its id and its past receives: ReceiveMessage reports the tot
 queue's maximum counts only its own. It gets a new address, since an address is never reused. From a standard queue it
 keeps its sent time, so that retention keeps counting (SQS), unless the queue dead-letters what expires, or a pool's
 worker has rejected it.
+
+A take reports a message that was received too often as dead, and a lease keeps it hidden during the move. If the mover
+dies, the message stays in its queue once the lease expires, or is in both queues, but never in neither.
+
+    take reports it dead (in flight, 30 s) ──► store.move: there first, then gone here ──► cache: remove here, put there
 """
 
 from collections.abc import Mapping, Sequence
 
+import structlog
 from msgspec.structs import replace
 
 from cqs.cache.interface import Entry, Received
@@ -16,10 +22,16 @@ from cqs.coherence.paths.transfer import Transfer
 from cqs.coherence.retention.expiry import Expiry
 from cqs.coherence.retries.interface import Retries
 from cqs.coherence.shared import Mechanism
+from cqs.errors import CqsError
 from cqs.model.dead_letter_reason import Failure
 from cqs.model.message import Message
 from cqs.model.queue import Queue
 from cqs.store.interface import Move
+from cqs.util.failures import Work
+
+WAIT_S = 1.0
+_WORK = Work("redrive", "Messages that were received too often do not reach their dead-letter queue.", is_urgent=True)
+_log = structlog.get_logger("cqs.redrive")
 
 
 class DeadLetters(Mechanism):
@@ -45,6 +57,20 @@ class DeadLetters(Mechanism):
                 messages = [one for one in read if one.address not in gone]
                 moves = [self._build(queue, target, m, last[m.address], failures.get(m.address)) for m in messages]
                 await self.transfer.move(queue, target, moves)
+
+    async def move_taken(self, queue: Queue, dead: Sequence[Received]) -> bool:
+        """Moves the dead messages of a take, and never raises. If the store fails or the target has just been deleted,
+        they stay and are taken again after their lease. It waits WAIT_S at most, since a move with an unknown outcome
+        takes as long as the store's outage. Returns False if the move is still in progress."""
+
+        async def move(target: Queue) -> None:
+            try:
+                await self.move(queue, target, dead, {})
+            except CqsError as error:
+                _log.warning("redrive_failed", queue=queue.name, count=len(dead), reason=str(error))
+
+        target = self.registry.dead_letter_queue(queue)
+        return target is None or await self.background.wait_for(_WORK, "dead_letter", move(target), WAIT_S)
 
     async def move_stored(self, queue: Queue, target: Queue, failures: Mapping[int, Failure]) -> None:
         """Moves the messages with these addresses, and takes their past receives from their stored leases."""

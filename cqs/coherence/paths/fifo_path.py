@@ -47,7 +47,7 @@ class FifoPath(Mechanism):
     dirty: DirtySet
     marks: DirtyMarks | None
     idle: IdleQueues
-    cross_dc: CrossDatacenter
+    cross_dc: CrossDatacenter | None
     write_path: WritePath
     originals: Originals | None
 
@@ -91,7 +91,8 @@ class FifoPath(Mechanism):
         """Returns the address that each deduplication id would belong to, and leaves the free ids free. It claims and
         releases them, since only a claim waits for an append that is under way."""
         self._admit(queue)
-        await self.cross_dc.check_fifo_sender(queue)
+        if self.cross_dc:
+            await self.cross_dc.check_fifo_sender(queue)
         claims = await self.store.claim(queue, wanted, limits.DEDUP_WINDOW_MS)
         await self.store.release(queue, [claim.address for claim in claims if claim.is_new])
         return [claim.address for claim in claims]
@@ -111,6 +112,7 @@ class FifoPath(Mechanism):
         for queue, _, _ in parts:
             if self.cluster.router is not None or self.cluster.homes is not None:
                 self._check_fifo_cache(queue)
+            if self.cross_dc:
                 await self.cross_dc.check_fifo_sender(queue)
             if shard_of(queue) not in self.idle.written:
                 await self.write_path.activate(queue)
@@ -181,7 +183,7 @@ class FifoPath(Mechanism):
         this node was suspended before it claimed, the home may have moved, and granted the same claims to a retry.
         Returns the intents that `WritePath.publish` is to end."""
         try:
-            if len(parts) == 1:
+            if self.cross_dc:
                 await self.cross_dc.check_fifo_sender(parts[0][0])
             return await self.write_path.append_to_store(parts)
         except StoreUnavailable, ServiceUnavailable:

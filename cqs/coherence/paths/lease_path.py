@@ -12,8 +12,9 @@ store would otherwise take a shortened lease for an extension that the cache has
     ends it in the cache ──────► m is ready ───────────────────────► takes m
 """
 
-from collections.abc import Sequence
-from contextlib import AbstractContextManager
+import asyncio
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from functools import partial
 
 from cqs.cache.interface import Outcome, State, Ticket
@@ -64,9 +65,23 @@ class LeasePath(Mechanism):
     faults: FaultRecorder
     intents: Intents
 
-    def changing(self, queue: Queue, receipts: Sequence[Receipt]) -> AbstractContextManager[None]:
-        """Surrounds changes of these leases and their events with an intent. Never raises."""
-        return self.intents.changing_leases(queue, receipts)
+    @contextmanager
+    def changing(
+        self, queue: Queue, asked: Sequence[Receipt], changes: Sequence[tuple[Receipt, int]]
+    ) -> Iterator[None]:
+        """Reports changed leases to the event listener after the block has stored them. The block may change those that
+        are `asked` for, and adds each that it did to `changes`, with its new end in ms. If they can't be stored, or
+        this process is killed, their messages may return at any time, and the journal says that."""
+        now_ms = self.clock.now_ms()
+        with self.intents.changing_leases(queue, asked):
+            try:
+                yield
+            except StoreUnavailable, OutcomeUnknown, asyncio.CancelledError:
+                for receipt, _ in changes:
+                    self.listener.hidden(queue, receipt, now_ms)
+                raise
+            for receipt, until_ms in changes:
+                self.listener.hidden(queue, receipt, until_ms)
 
     async def fence(self, queue: Queue, tickets: Sequence[Ticket], hold_ms: int) -> list[Outcome]:
         """Checks these leases, and makes the valid ones last for `hold_ms` at least. Where the cache does not know a

@@ -25,7 +25,6 @@ from cqs.service.delete import FENCE_MS
 from cqs.service.engine import Engine
 from cqs.service.pools import dead_letter_queue
 from cqs.service.pools.rules import require_pool
-from cqs.service.visibility import reporting_changes
 from cqs.store.interface import TargetGone
 from cqs.util.aio import run_concurrently
 
@@ -90,7 +89,7 @@ async def _extend(engine: Engine, queue: Queue, changes: Sequence[Change]) -> li
     lease_path, now_ms = engine.coherence.lease_path, engine.clock.now_ms()
     hides = [partial(lease_path.hide, queue, one.ticket, now_ms + one.for_ms) for one in changes]
     done: list[tuple[Receipt, int]] = []
-    with reporting_changes(engine, queue, [one.receipt for one in changes], done):
+    with engine.coherence.lease_path.changing(queue, [one.receipt for one in changes], done):
         outcomes = await run_concurrently(hides, _AT_ONCE)
         done += [(one.receipt, now_ms + one.for_ms) for one in _filter_done(changes, outcomes)]
         await lease_path.store_leases(queue, done)
@@ -111,7 +110,7 @@ async def _requeue(engine: Engine, queue: Queue, changes: Sequence[Change]) -> l
         if outcome is Outcome.DONE:
             until_ms = engine.clock.now_ms() + one.for_ms
             done = [(one.receipt, until_ms)]
-            with reporting_changes(engine, queue, [one.receipt], done):
+            with engine.coherence.lease_path.changing(queue, [one.receipt], done):
                 outcome = await engine.coherence.pools.requeue(queue, one.ticket, until_ms, one.is_counted)
                 if outcome is not Outcome.DONE:
                     done.clear()

@@ -5,9 +5,9 @@ import asyncio
 import pytest
 
 from cqs.cache.interface import DEAD_BATCH_MAX
+from cqs.coherence.paths import dead_letters
 from cqs.errors import CacheUnavailable, OutcomeUnknown, StoreUnavailable
 from cqs.model.sharding.shard import shard_of
-from cqs.service.moves import redrive
 from cqs.testing.clock import ManualClock
 from tests.support.cluster import Town
 from tests.support.engine import Bench, make_bench
@@ -26,7 +26,7 @@ def is_back(monkeypatch: pytest.MonkeyPatch) -> asyncio.Event:
         await event.wait()
 
     monkeypatch.setattr(ManualClock, "sleep", sleep)
-    monkeypatch.setattr(redrive, "WAIT_S", 0.01)
+    monkeypatch.setattr(dead_letters, "WAIT_S", 0.01)
     return event
 
 

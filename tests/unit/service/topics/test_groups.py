@@ -61,9 +61,9 @@ async def test_each_call_has_its_own_urls_and_shard(bench):
     topic = await create_topic(bench)
     queue = await listen(bench, topic, "a", {"cqs:shards": "8"}, is_raw=False)
     origins = [publishing.Origin(Mode.OPEN, f"http://host-{number % 2}", f"producer-{number}") for number in range(12)]
-    router = bench.engine.coherence.router
+    coherence = bench.engine.coherence
 
-    with patch.object(router, "route", wraps=router.route) as route:
+    with patch.object(coherence, "route", wraps=coherence.route) as route:
         await publish_all(bench, topic, *[[one.base_url] for one in origins], origins=origins)
 
     assert [call.args[1] for call in route.call_args_list] == [one.producer for one in origins]

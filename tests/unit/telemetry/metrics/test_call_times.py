@@ -7,10 +7,11 @@ from statistics import quantiles
 
 import pytest
 
+from cqs.coherence.paths import poll_path
 from cqs.errors import ReceiptHandleIsInvalid
 from cqs.model.queue import Queue
 from cqs.node.statistics import Sampler
-from cqs.service import delete, poll, receive, send
+from cqs.service import delete, receive, send
 from cqs.service.message_rules import MessageInput
 from cqs.service.receive import ReceiveRequest
 from cqs.telemetry.metrics.histogram import BUCKETS, CallTimes
@@ -120,7 +121,7 @@ class Stopwatch:
 @pytest.fixture
 def stopwatch(monkeypatch: pytest.MonkeyPatch) -> Iterator[Stopwatch]:
     made = Stopwatch()
-    for module in (send, poll, delete):
+    for module in (send, poll_path, delete):
         monkeypatch.setattr(module, "perf_counter_ns", made)
     yield made
 
