@@ -74,3 +74,5 @@ class StoreScans:
     recheck_leases: Callable[[Queue, Sequence[Lease]], Awaitable[list[Lease | None]]] | None = None
     """Like `find_leases` but cheaper, to check unexpired leases that were written just after it. Returns each lease, or
     the concurrent one that has replaced it. It may miss one whose timeout no other lease of the queue has."""
+    measure_saturation: Callable[[], float] | None = None
+    """Returns the share of the recent time in which requests waited for the store. None = the store does not tell."""

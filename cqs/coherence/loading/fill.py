@@ -82,10 +82,11 @@ class Filler(Mechanism):
         fill = partial(self.fill, queue, may_be_provisional=True)
         self.background.start_in_turn(_WORK, _name_task(queue), fill, is_patient=may_be_empty)
 
-    def hurry(self, queue: Queue) -> None:
-        """Lets the shard's fill, if one waits, pass those of shards that may be empty."""
-        if self.background.is_waiting(_name_task(queue)):
+    def hurry(self, queue: Queue) -> bool:
+        """Lets the shard's fill pass those of shards that may be empty. Returns False if none waits for its turn."""
+        if is_waiting := self.background.is_waiting(_name_task(queue)):
             self.start(queue)
+        return is_waiting
 
     def start_top_up(self, queue: Queue) -> None:
         """Loads more of a shard whose window is running low, in the background."""

@@ -20,6 +20,7 @@ A shard serves again only after its repair:
 import asyncio
 from collections.abc import Container, Sequence
 from copy import copy
+from functools import partial
 
 import structlog
 
@@ -36,6 +37,7 @@ from cqs.coherence.state.windows import Windows
 from cqs.errors import CacheUnavailable
 from cqs.model.queue import Queue
 from cqs.model.sharding.shard import Shard, shard_of
+from cqs.util.aio import run_concurrently
 from cqs.util.failures import isolate, report_failure, report_progress, report_success
 from cqs.util.loops import Loop, Sleep
 from cqs.util.retry import Backoff
@@ -74,19 +76,22 @@ class Repair(Mechanism):
         return Loop("repair", effect, repair, PAUSE_MS / 1_000, self.clock, is_urgent=True)
 
     def build_lease_loop(self) -> Loop:
+        """The loop is urgent, or the checks that its marks cause would leave it no turn in the store."""
         effect = "Receives stay slow after an outage of the cache."
-        return Loop("lease expiry", effect, self.forget_leases, EXPIRY_MS / 1_000, self.clock)
+        return Loop("lease expiry", effect, self.forget_leases, EXPIRY_MS / 1_000, self.clock, is_urgent=True)
 
     async def forget_leases(self) -> None:
         """Forgets the fallback leases that have expired, and those that keep a shard marked needlessly. A shard waits
         while it is dirty, being filled or served from the store, and if its cache or store does not respond."""
         self.leases.expire(self.clock.now_ms())
-        if not self.marks:
-            return
-        for shard in list(self.marks.own):
-            if shard not in self.dirty:
-                with isolate(shard.storage_id, "lease_expiry_postponed"):
-                    await self.leases.forget_cached(shard, self.reconcile, self.marks.prolong)
+        if marks := self.marks:
+            steps = [partial(self._forget_cached, shard, marks) for shard in marks.own if shard in self.leases.by_shard]
+            await run_concurrently(steps, SHARDS_AT_ONCE)
+
+    async def _forget_cached(self, shard: Shard, marks: DirtyMarks) -> None:
+        if shard not in self.dirty:
+            with isolate(shard.storage_id, "lease_expiry_postponed"):
+                await self.leases.forget_cached(shard, self.reconcile, marks.prolong)
 
     async def step(self) -> bool:
         """Repairs what can be repaired now. Returns True if messages were read from the store but the cache refused

@@ -1,4 +1,8 @@
-"""Limits what a node spends on searching the store for the messages of quiet shards, while their cache can't serve.
+"""Limits what a node spends on searching the store for messages while their cache can't serve, so that fills go first.
+
+A message from the store costs many times as much as one from the cache. So the receives of a backlog can saturate the
+store, and then prolong the fill that would relieve it. While the store is saturated, a shard that is being filled
+therefore delivers nothing.
 
 A shard is quiet if its page has had no messages lately (`cqs.coherence.recovery.pages`). A search may cost as much as
 a fill, and each long poll asks for one every second. A thousand idle polls would leave no room for the fills that make
@@ -22,17 +26,21 @@ import asyncio
 import heapq
 from collections import Counter
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
+from cqs.cache.interface import Residency
 from cqs.coherence.loading.fill import Filler
 from cqs.coherence.queues.activity import Activity
 from cqs.coherence.recovery.fallback import Fallback
 from cqs.coherence.recovery.pages import Pages
 from cqs.coherence.shared import Mechanism
+from cqs.errors import CacheUnavailable
 from cqs.model.queue import Queue
 from cqs.model.sharding.shard import shard_of
 from cqs.util.failures import Work, isolate
 
+SATURATED = 0.25
+"""The store is saturated if requests have lately waited for it for this share of the time."""
 CROWD = 16
 """A node is crowded when this many quiet shards are searched, wait in the line or wait for a fill."""
 AT_ONCE = 2
@@ -61,6 +69,18 @@ class Searches(Mechanism):
         self._searching: set[int] = set()
         """The storage ids of the quiet shards that receives are searching."""
         self._worker: asyncio.Task[None] | None = None
+
+    async def must_wait_for_fill(self, queue: Queue) -> bool:
+        """Returns whether the shard's receives must leave the store to its fill. A pool's need not, since its fill
+        reads the whole backlog. Never raises."""
+        measure = self.scans.measure_saturation
+        if measure is None or measure() < SATURATED or queue.pool is not None:
+            return False
+        if self.pages.is_busy(queue) and self.filler.hurry(queue):
+            return True
+        with suppress(CacheUnavailable):
+            return (await self.cache.state(shard_of(queue))).residency is Residency.INITIALIZING
+        return False
 
     @contextmanager
     def admit(self, queue: Queue, *, is_waiting: bool) -> Iterator[bool]:

@@ -3,8 +3,8 @@
 While a shard is absent or being filled, the store serves (`cqs.coherence.recovery.fallback`). While it is dirty (has
 missed a change) or unreachable from this node, the store serves once the other nodes know, and nothing is delivered
 until then (`cqs.coherence.state.dirty_marks`). A take from the store makes many reads, so a shard has one at a time,
-and the receives that arrive meanwhile share the next. A shard that has had no messages lately may have to wait for its
-turn (`cqs.coherence.recovery.searches`).
+and the receives that arrive meanwhile share the next. A shard may have to wait for its fill, or for its turn if it has
+had no messages lately (`cqs.coherence.recovery.searches`).
 
 The store knows neither the order of a FIFO queue nor the limits of a queue or a pool. A pair's cache is never out of
 reach, so on a pair the receives of such queues wait until it is filled. Elsewhere, a queue with limits is served from
@@ -91,7 +91,7 @@ class WithoutCache(Mechanism):
         if permit is not None:
             permit.resize(0)
         with self.searches.admit(queue, is_waiting=request.is_waiting) as is_admitted:
-            if not is_admitted:
+            if not is_admitted or await self.searches.must_wait_for_fill(queue):
                 return FromStore([])
             if self.marks and not (is_usable or await self.marks.try_publish(shard)):
                 if request.is_waiting:  # The page is read while the mark spreads.

@@ -109,6 +109,7 @@ class CassandraBackend(Backend):
             exhaustive_scan=self.store.scanner.scan_exhaustively,
             find_leases=self.store.lease_rows.find,
             recheck_leases=self.store.lease_rows.recheck,
+            measure_saturation=self.measure_saturation,
         )
 
     def report(self) -> StoreReport:

@@ -52,7 +52,7 @@ class BodyReader:
         for a node that hangs, and must not hold up the others. They take no turn of the session."""
         self.estimates: OrderedDict[int, int] = OrderedDict()
         """The size that is assumed for the messages of each queue."""
-        self._means: dict[int, int] = {}
+        self.means: dict[int, int] = {}
         """The mean size of the messages in each queue's last answer."""
 
     def expect(self, storage_id: int, size: int) -> None:
@@ -123,7 +123,7 @@ class BodyReader:
         return max(1, room.weight * UNIT_BYTES // self._get_estimate(storage_id))
 
     def _choose_line(self, storage_id: int) -> Line:
-        return Line.LARGE if self._means.get(storage_id, 0) > ESTIMATE_MIN else Line.READS
+        return Line.LARGE if self.means.get(storage_id, 0) > ESTIMATE_MIN else Line.READS
 
     def _get_estimate(self, storage_id: int) -> int:
         return self.estimates.get(storage_id, QUERY_BYTES_MAX)
@@ -134,7 +134,7 @@ class BodyReader:
     def _weigh_work(self, storage_id: int, count: int) -> int:
         if self._get_estimate(storage_id) > ESTIMATE_MIN:
             return self._weigh_memory(storage_id, count)
-        return weigh_bytes(count * self._means[storage_id])
+        return weigh_bytes(count * self.means[storage_id])
 
     def _finish(self, storage_id: int, turns: ExitStack, query: asyncio.Task[list[Row]]) -> None:
         if not query.cancelled() and query.exception() is None and (rows := query.result()):
@@ -144,7 +144,7 @@ class BodyReader:
         turns.close()
 
     def _record(self, storage_id: int, estimate: int, mean: int) -> None:
-        self.estimates[storage_id], self._means[storage_id] = max(ESTIMATE_MIN, estimate), mean
+        self.estimates[storage_id], self.means[storage_id] = max(ESTIMATE_MIN, estimate), mean
         self.estimates.move_to_end(storage_id)
         if len(self.estimates) > QUEUES_MAX:
-            del self._means[self.estimates.popitem(last=False)[0]]
+            del self.means[self.estimates.popitem(last=False)[0]]

@@ -7,15 +7,15 @@ Each partition has a cursor, and the cursors that are furthest behind take the n
     a lookup   The ranges are single messages between gaps. One query finds 25 of them.
     a page     Any other range is read in pages.
 
-Cassandra passes over the bodies on its disk even if they are not selected. So a partition's pages begin small, and grow
-only while they come quickly. A merge holds at most two pages of each partition.
+Cassandra passes over the bodies on its disk even if they are not selected. So unless the bodies are known to be small, a
+partition's pages begin small, and grow only while they come quickly. A merge holds at most two pages of each partition.
 """
 
 import asyncio
 import math
 from bisect import bisect_left
 from collections import deque
-from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Iterator, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import islice, takewhile
@@ -43,6 +43,9 @@ SCAN_AT_ONCE = 8
 of Cassandra when many shards are filled. Heartbeats would then wait behind them until the node's lease ends."""
 SCAN_PAGE = 1_000
 PARTITION_PAGE_MIN, PARTITION_PAGE_MAX = 32, 128
+SMALL_BYTES_MAX = 8 << 10
+"""Pages of messages up to this size are always full. They are slow only if Cassandra is busy, and smaller pages would
+then add to its work."""
 LOOKUP_MAX = cql.CLUSTERING_KEYS_MAX
 QUICK_S = 0.25
 TOMBSTONES_MIN, TOMBSTONES_PER_MESSAGE = 30, 4
@@ -96,6 +99,8 @@ class Reader:
     tombstones: Tombstones
     clock: Clock
     profile: str = PLAIN
+    mean_sizes: Mapping[int, int] = field(default_factory=dict)
+    """The mean bytes of a message by storage id, where they are known."""
 
     def __post_init__(self) -> None:
         self._urgent_reads, self._other_reads = asyncio.Semaphore(SCAN_AT_ONCE), asyncio.Semaphore(SCAN_AT_ONCE)
@@ -225,7 +230,8 @@ class Merge:
     async def _read_page(self, cursor: _Cursor, rows_max: int) -> list[Row]:
         now_s, (low, _) = self._reader.clock.monotonic_s, cursor.ranges[0]
         walk = cursor.walk = cursor.walk or self._begin_walk(cursor)
-        began_s, size = now_s(), min(cursor.page_size, rows_max)
+        is_small = self._reader.mean_sizes.get(self._storage_id, math.inf) <= SMALL_BYTES_MAX
+        began_s, size = now_s(), rows_max if is_small else min(cursor.page_size, rows_max)
         rows = await walk.next(size)
         cursor.page_size = 2 * size if now_s() - began_s < QUICK_S else PARTITION_PAGE_MIN
         high = walk.read_to if walk.is_over else walk.read_to + 1

@@ -52,7 +52,7 @@ class Messages:
 
     def __init__(self, session: Session, partitions: WriteBatcher, late: LateArrivals, clock: Clock) -> None:
         self._session = session
-        self._bodies = BodyReader(session)
+        self.bodies = BodyReader(session)
         self._partitions = partitions
         self._late = late
         self._clock = clock
@@ -77,8 +77,8 @@ class Messages:
             weight += insert.weight
             if confirmed_s:
                 lanes[partition].append(_confirm(storage_id, partition, message.address, confirmed_s))
-        if (size := weight // len(messages)) > self._bodies.estimates.get(storage_id, -1):
-            self._bodies.expect(storage_id, size)
+        if (size := weight // len(messages)) > self.bodies.estimates.get(storage_id, -1):
+            self.bodies.expect(storage_id, size)
         await self._write(Line.CLAIMED if confirmed_s else Line.SENDS, storage_id, lanes)
         if self._clock.now_ms() - began_ms > LATE_MS_MAX - LATE_MS:
             with after_a_write("The messages were stored late, and that could not be noted."):
@@ -118,7 +118,7 @@ class Messages:
 
     async def read(self, storage_id: int, addresses: Sequence[int], profile: str = PLAIN) -> list[Message]:
         """Returns the messages that exist, in the requested order."""
-        found = await self._bodies.read(storage_id, addresses, profile)
+        found = await self.bodies.read(storage_id, addresses, profile)
         messages = {address: _decode(storage_id, address, columns, self.damage) for address, columns in found.items()}
         return [message for address in addresses if (message := messages.get(address)) is not None]
 

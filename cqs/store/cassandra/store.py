@@ -66,7 +66,7 @@ class CassandraStore:
         self.reads_confirm = not options.is_each
         known = KnownGaps(StoredGaps(self.session, count, OF_ALL_SCANS), clock, time)
         deep = DeepScans(StoredGaps(self.session, count, OF_DEEP_SCANS), time, self.tombstones, self.rescans)
-        reader = Reader(self.session, self.tombstones, clock)
+        reader = Reader(self.session, self.tombstones, clock, mean_sizes=self.messages.bodies.means)
         self.scanner = Scanner(reader, self.messages, late, known, deep, self.chores, count)
         self.lease_rows = Leases(self.session, self.partitions, clock, time)
         self.keeper = LeaseCache(clock, self.messages.existing, self.lease_rows.write_ended)

@@ -22,10 +22,12 @@ if the repairs are unknown, a shorter TTL ends the samples. A sample is a lone c
 gc_grace, so it never counts as a tombstone itself.
 """
 
+import asyncio
 from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
+from weakref import WeakValueDictionary
 from zlib import crc32
 
 from cachetools import LRUCache, TTLCache
@@ -37,6 +39,7 @@ from cqs.store.cassandra.options import Options
 from cqs.store.cassandra.statements import Write
 from cqs.store.repair_status import OVERDUE_S, RepairStatus
 from cqs.util.clock import Clock
+from cqs.util.failures import is_low_priority
 
 SAMPLE_PARTITION = -1
 """The partition of `receives` that holds the samples."""
@@ -81,6 +84,8 @@ class Tombstones:
         self._session, self._clock, self._keyspace = session, clock, options.keyspace
         self.one_in = PER_SAMPLE * options.partition_count
         self._pages: TTLCache[int, deque[_Page]] = TTLCache(QUEUES_MAX, PAGES_KEPT_S, clock.monotonic_s)
+        self._reading: WeakValueDictionary[tuple[int, bool], asyncio.Lock] = WeakValueDictionary()
+        """By queue and priority, held while a page is read. The cursors of a scan all need that page at once."""
         self._grace_s, self._grace_read_s = 0, float("-inf")
         self._trimmed_ms: LRUCache[int, int] = LRUCache(QUEUES_MAX)
         self.get_repair: Callable[[], RepairStatus] = lambda: RepairStatus(problem="Nothing watches the repairs.")
@@ -116,11 +121,15 @@ class Tombstones:
         """Returns the value of the time column `at` at which a read from `start_at` has passed about this many
         tombstones of a partition; END_AT if there are fewer. Raises StoreUnavailable."""
         count = tombstones // PER_SAMPLE
-        for page in self._pages.get(storage_id, ()):
-            if end_at := page.find(start_at, count):
+        if end_at := self._find_known(storage_id, start_at, count):
+            return end_at
+        async with self._reading.setdefault((storage_id, is_low_priority()), asyncio.Lock()):
+            if end_at := self._find_known(storage_id, start_at, count):
                 return end_at
-        page = _Page(
-            start_at, [at for (at,) in await self._session.read(cql.READ_SAMPLES, (storage_id, start_at, PAGE))]
-        )
+            rows = await self._session.read(cql.READ_SAMPLES, (storage_id, start_at, PAGE))
+        page = _Page(start_at, [at for (at,) in rows])
         self._pages.setdefault(storage_id, deque(maxlen=PAGES_KEPT)).appendleft(page)
         return page.find(start_at, count) or END_AT
+
+    def _find_known(self, storage_id: int, start_at: int, count: int) -> int | None:
+        return next(filter(None, (page.find(start_at, count) for page in self._pages.get(storage_id, ()))), None)

@@ -104,7 +104,8 @@ def make_scanner(cassandra: Cassandra, clock: ManualClock) -> Scanner:
     messages = Messages(session, WriteBatcher(session.start_write, session.scheduler), late, clock)
     known = KnownGaps(StoredGaps(session, PARTITIONS, OF_ALL_SCANS), clock, time)
     deep = DeepScans(StoredGaps(session, PARTITIONS, OF_DEEP_SCANS), time, tombstones, Rescans(clock))
-    return Scanner(Reader(session, tombstones, clock), messages, late, known, deep, chores, PARTITIONS)
+    reader = Reader(session, tombstones, clock, mean_sizes=messages.bodies.means)
+    return Scanner(reader, messages, late, known, deep, chores, PARTITIONS)
 
 
 async def read_mark(scanner: Scanner, queue: Queue, partition: int = 0) -> int:

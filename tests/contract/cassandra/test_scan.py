@@ -18,7 +18,7 @@ from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.addresses import at_of_ms, join_address
 from cqs.store.cassandra.driver.connect import PLAIN
 from cqs.store.cassandra.leases import Leases
-from cqs.store.cassandra.merge import SCAN_AT_ONCE
+from cqs.store.cassandra.merge import SCAN_AT_ONCE, SMALL_BYTES_MAX
 from cqs.store.cassandra.range_read import RangeRead
 from cqs.store.cassandra.revisits import FULL_MINUTES, MINUTE_MS
 from cqs.store.cassandra.scan import PAGE_S, QUIET_MESSAGES, RECENT_S
@@ -390,6 +390,18 @@ class TestQuickScans:
         assert self.cassandra.probed < 3 * PARTITIONS, (
             "one query for idleness, one for the first page, and few after that"
         )
+
+
+@pytest.mark.parametrize(("size", "reads"), [(SMALL_BYTES_MAX, 1), (SMALL_BYTES_MAX + 1, 3)])
+async def test_only_the_pages_of_large_messages_begin_small(size, reads):
+    clock = ManualClock()
+    messages = {0: [clock.now_ms() - 10_000 + one for one in range(100)]}
+    queue = Queue(account="0" * 12, name="q", region="r", uid=1, created_ms=clock.now_ms() - 20_000, modified_ms=1)
+    scanner = make_scanner(cassandra := Cassandra(messages), clock)
+    scanner.messages.bodies.expect(queue.storage_id, size)
+
+    assert [one.address async for page in scanner.scan(queue, 0, ids.END) for one in page] == addresses(messages)
+    assert cassandra.asked[cql.SCAN_MESSAGES] == reads
 
 
 @pytest.mark.parametrize("count", [0, 1, QUIET_MESSAGES])

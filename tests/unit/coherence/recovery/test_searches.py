@@ -1,4 +1,5 @@
-"""Long polls of many quiet queues neither flood the store nor mark their shards, and still get their messages."""
+"""Long polls of many quiet queues neither flood the store nor mark their shards, and still get their messages.
+Receives leave a saturated store to fills."""
 
 import asyncio
 from types import SimpleNamespace
@@ -7,9 +8,12 @@ from unittest import mock
 import pytest
 
 from cqs.cluster.cluster import build_standalone
-from cqs.coherence.recovery.searches import AT_ONCE, CROWD, PAUSE_S, POLLS_A_SECOND
+from cqs.coherence.recovery.searches import AT_ONCE, CROWD, PAUSE_S, POLLS_A_SECOND, SATURATED
 from cqs.model.sharding.shard import shard_of
 from cqs.service.receive import ReceiveRequest, receive
+from cqs.store.scans import StoreScans
+from cqs.util.failures import Work
+from cqs.util.tasks import TURNS_AT_ONCE
 from tests.support.cluster import two_nodes
 from tests.support.engine import ended, make_bench
 from tests.support.waiting import yield_a_while, yield_until
@@ -195,3 +199,41 @@ async def test_the_polls_of_a_long_line_together_keep_a_fixed_rate(poll):
 
     assert sum(1 / pause_s for pause_s in pauses_s if pause_s) == pytest.approx(POLLS_A_SECOND)
     may_scan.set()
+
+
+@pytest.mark.parametrize(("saturation", "expected"), [(0.0, ["one"]), (SATURATED, [])])
+async def test_receives_leave_a_saturated_store_to_the_fill_of_their_shard(saturation, expected):
+    bench = await make_bench(scans=StoreScans(measure_saturation=lambda: saturation))
+    queue = await bench.create("orders")
+    await bench.send(queue, "one")
+    await bench.cache.drop(shard_of(queue))
+    await bench.cache.begin_fill(shard_of(queue), queue.settings.retention_ms, None)
+
+    assert await bench.bodies(queue) == expected
+
+
+async def test_a_saturated_store_serves_a_shard_that_no_fill_can_relieve():
+    bench = await make_bench(scans=StoreScans(measure_saturation=lambda: 1.0))
+    queue = await bench.create("orders")
+    await bench.send(queue, "one")
+    bench.cache.cut()
+
+    assert await bench.bodies(queue) == ["one"]
+
+
+async def test_a_backlog_leaves_a_saturated_store_to_the_fills_that_go_before_its_own():
+    bench = await make_bench(scans=StoreScans(measure_saturation=lambda: 1.0))
+    queue, background = await bench.create("orders"), bench.engine.coherence.filler.background
+    for body in ("one", "two"):
+        await bench.send(queue, body)
+    may_end = asyncio.Event()
+    for number in range(TURNS_AT_ONCE):
+        background.start_in_turn(Work("other", "None."), str(number), may_end.wait)
+    await bench.cache.drop(shard_of(queue))
+    assert len(await bench.receive(queue, 1)) == 1
+
+    assert await bench.bodies(queue) == []
+
+    may_end.set()
+    await yield_until(lambda: not background.is_busy)
+    assert await bench.bodies(queue) == ["two"]
