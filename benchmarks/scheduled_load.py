@@ -43,8 +43,7 @@ class Workload:
     `has_topic`: a send is a publish to a topic, which copies it to every queue. Each copy counts as a message.
     `backlog`: this many messages are stored before the consumers begin.
     `send_timeout_s`: how long a send waits for its answer before it is retried.
-    `count_max`, `wait_s`: how many messages a receive asks for, and how long it waits.
-    `work_s`: how long a consumer works on the messages of a receive before it deletes them."""
+    `count_max`, `wait_s`: how many messages a receive asks for, and how long it waits."""
 
     queues: int = 10
     consumers: int = 4
@@ -56,7 +55,6 @@ class Workload:
     send_timeout_s: float = TIMEOUT_S
     count_max: int = BATCH
     wait_s: int = LONG_POLL_S
-    work_s: float = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -165,10 +163,11 @@ class _Series[T]:
 
 class ScheduledLoad:
     """A load on new queues, which runs inside `async with`. Entering raises GaveUp if they can't be set up. `rate` is
-    in messages a second, begins at 0, and may be changed at any time."""
+    in messages a second. `work_s` is how long a consumer works on the messages of a receive before it deletes them.
+    Both begin at 0, and may be changed at any time."""
 
     def __init__(self, endpoints: Sequence[str], workload: Workload, seed: int = 1) -> None:
-        self.rate = 0.0
+        self.rate = self.work_s = 0.0
         self._workload = workload
         self._copies = workload.queues if workload.has_topic else 1
         self._ledger = Ledger()
@@ -187,7 +186,7 @@ class ScheduledLoad:
     async def __aenter__(self) -> Self:
         try:
             await self._create()
-            await self._preload()
+            await self.send_at_once(self._workload.backlog)
         except BaseException:
             await self.__aexit__()
             raise
@@ -282,14 +281,15 @@ class ScheduledLoad:
                 arn, raw = found["Attributes"]["QueueArn"], {"RawMessageDelivery": "true"}
                 await call("Subscribe", TopicArn=self._topic_arn, Protocol="sqs", Endpoint=arn, Attributes=raw)
 
-    async def _preload(self) -> None:
-        queues, backlog = self._workload.queues, self._workload.backlog
-        rounds = (range(first, min(first + BATCH * queues, backlog)) for first in range(0, backlog, BATCH * queues))
+    async def send_at_once(self, count: int) -> None:
+        """Sends this many messages to the queues in turn, in batches, as fast as the servers answer. Raises GaveUp."""
+        queues, start = self._workload.queues, self._next_number
+        end = self._next_number = start + count
+        rounds = (range(first, min(first + BATCH * queues, end)) for first in range(start, end, BATCH * queues))
         batches = (numbers[queue::queues] for numbers in rounds for queue in range(min(queues, len(numbers))))
         ends = await asyncio.gather(*(self._send_batches(batches) for _ in range(_PRELOADERS)), return_exceptions=True)
         if failure := next(filter(None, ends), None):
             raise failure
-        self._next_number = backlog
 
     async def _send_batches(self, batches: Iterator[range]) -> None:
         for numbers in batches:
@@ -359,8 +359,8 @@ class ScheduledLoad:
                 )
                 if messages := answer.get("Messages"):
                     self._delivered.add(sum(self._deliver(queue, one) for one in messages))
-                    if self._workload.work_s:
-                        await asyncio.sleep(self._workload.work_s)
+                    if self.work_s:
+                        await asyncio.sleep(self.work_s)
                     await self._delete(url, [one["ReceiptHandle"] for one in messages])
                     continue
             except GaveUp as failure:

@@ -45,10 +45,16 @@ pytestmark = [pytest.mark.extended, needs("redis-server", "java", "mvn")]
 MOVE_S = 15
 """Within this time, the queues of a lost server deliver again, as the guide says."""
 QUEUES = int(os.environ.get("DRILL_QUEUES", 2_000))
-THIN_RATE, LATE_S = 100, 2
+THIN_RATE_MAX, LATE_S = 100, 2
+THIN_LOAD = 1 / 4
+"""The load on thousands of queues, as a share of what the healthy cluster can deliver. A message whose queue must be
+filled first costs several times as much as another."""
 DELETES = int(os.environ.get("DRILL_DELETES", 2_000_000))
 DELETED_AT_ONCE, RATE, OUTAGE_S, GAPS_S_MAX = 50, 500, 25, 120
-BACKLOG, BACKLOG_SHARE_MIN, WORK_S = 80_000, 0.9, 0.2
+BACKLOG, BACKLOG_SHARE_MIN, BACKLOG_RATE_MAX, SPRINT = 80_000, 0.9, 2_000, 5_000
+BACKLOG_LOAD = 1 / 3
+"""The pace of a backlog's consumers, as a share of what the healthy cluster can deliver. A message whose body must be
+read from the store costs about twice as much as another, and the refill needs the rest."""
 TAIL, TAIL_S_MAX = 1_000, 5
 
 
@@ -98,6 +104,24 @@ async def run_until_past(cluster: Cluster, load: ScheduledLoad, address: int) ->
             await load.run(STEP_S)
 
 
+async def measure_thin_capacity(load: ScheduledLoad) -> float:
+    """Returns how many messages a second the cluster delivers at most, if each queue gets one."""
+    began_s = time.monotonic()
+    await load.send_at_once(QUEUES)
+    await drain(load)
+    capacity = QUEUES / (time.monotonic() - began_s)
+    print(f"with both servers, at most {capacity:.0f} delivered a second")
+    return capacity
+
+
+async def measure_backlog_capacity(load: ScheduledLoad) -> float:
+    """Returns how many messages a second the cluster delivers at most, from the next SPRINT of a backlog."""
+    load.work_s, began_s = 0, time.monotonic()
+    while (span := load.summarize(began_s, time.monotonic())).delivered < SPRINT:
+        await load.run(0.1)
+    return show("with both servers, at most", load, span).delivered / span.seconds
+
+
 @pytest.mark.parametrize("count_max", [1, 10])
 @on_uvloop
 async def test_thousands_of_queues_deliver_again_within_15_s_of_the_kill_of_one_redis(cluster, seed, count_max):
@@ -105,12 +129,13 @@ async def test_thousands_of_queues_deliver_again_within_15_s_of_the_kill_of_one_
     workload = Workload(queues=QUEUES, consumers=1, count_max=count_max, wait_s=20)
     async with ScheduledLoad(list_endpoints(cluster), workload, seed) as load:
         unaffected = await find_queues(load, QUEUES, cluster.redises[1].port)
-        show("with both servers", load, await load.run(WARM_UP_S, THIN_RATE))
+        rate = min(THIN_RATE_MAX, THIN_LOAD * await measure_thin_capacity(load))
+        show("with both servers", load, await load.run(2 * STEP_S, rate))
         cluster.redises[0].kill()
         moving = show("after the kill", load, await load.run(MOVE_S))
         overdue, from_store = load.count_overdue(LATE_S), await asyncio.to_thread(count_from_store, cluster.apis)
         print(f"{overdue} messages have waited for over {LATE_S} s; {from_store} came from the store")
-        after = show("afterwards", load, await load.run(QUEUES / THIN_RATE))
+        after = show("afterwards", load, await load.run(QUEUES / rate))
         overdue += load.count_overdue(LATE_S)
         outcome = await drain(load)
 
@@ -155,21 +180,26 @@ async def test_a_queue_with_a_long_history_behind_a_delayed_message_outlasts_the
 
 @on_uvloop
 async def test_a_backlog_keeps_its_rate_after_the_kill_of_one_redis(cluster, seed):
-    """The first step is left out of the usual rate, since Cassandra compiles its code for deletes in it.
-    Consumers work on each batch, which leaves CPU for the refill. Without that, the rate on two cores about halves."""
-    workload = Workload(size=100, backlog=BACKLOG, work_s=WORK_S)
+    """The first step is not measured, since Cassandra compiles its code for deletes in it."""
+    workload = Workload(size=100, backlog=BACKLOG)
+    in_flight = workload.queues * workload.consumers * workload.count_max
     async with ScheduledLoad(list_endpoints(cluster), workload, seed) as load:
+        load.work_s = in_flight / BACKLOG_RATE_MAX
         await load.run(STEP_S)
+        load.work_s = in_flight / min(BACKLOG_RATE_MAX, BACKLOG_LOAD * await measure_backlog_capacity(load))
         usual = show("with both servers", load, await load.run(STEP_S))
         cluster.redises[0].kill()
         moving = show("after the kill", load, await load.run(MOVE_S))
+        from_store = await asyncio.to_thread(count_from_store, cluster.apis)
         after = show("afterwards", load, await load.run(2 * STEP_S))
+        load.work_s = 0
         left, outcome = load.count_overdue(0), await drain(load)
 
     check_safety(cluster.apis, outcome)
     assert left, "the backlog ran out: raise BACKLOG"
     assert not moving.failed and not after.failed
     check_steps(load, after, BACKLOG_SHARE_MIN * usual.delivered / usual.seconds)
+    assert count_from_store(cluster.apis) == from_store, "a queue was not refilled in time"
 
 
 @on_uvloop
