@@ -202,7 +202,7 @@ class Received(msgspec.Struct, frozen=True, gc=False):
         return Ticket(self.address, self.receive_number)
 
 
-class Taken(msgspec.Struct, frozen=True):
+class Taken(msgspec.Struct, frozen=True, gc=False):
     """Holds the result of a take: the messages to deliver, the dead and expired ones, or why there are none."""
 
     received: list[Received]

@@ -62,12 +62,8 @@ class Receipts:
 
     def write(self, receipt: Receipt) -> str:
         """Returns the receipt's handle, which is always the same for the same receipt."""
-        plain = (
-            receipt.address.to_bytes(16)
-            + receipt.queue_uid.to_bytes(6)
-            + receipt.receive_number.to_bytes(7)
-            + receipt.received_ms.to_bytes(6)
-        )
+        address, uid = receipt.address.to_bytes(16), receipt.queue_uid.to_bytes(6)
+        plain = b"".join((address, uid, receipt.receive_number.to_bytes(7), receipt.received_ms.to_bytes(6)))
         mac = self._start_mac()
         mac.update(plain)
         handle = b2a_base64(plain + mac.digest(), newline=False).decode()

@@ -18,7 +18,8 @@ from cqs.coherence.state.windows import Windows
 from cqs.errors import CacheUnavailable, OutcomeUnknown, StoreUnavailable
 from cqs.model.message import Message
 from cqs.model.queue import Queue
-from cqs.model.sharding.shard import shard_of
+
+_ABSENT, _READY = Residency.ABSENT, Residency.READY
 
 
 class CacheUpdates(Mechanism):
@@ -59,7 +60,7 @@ class CacheUpdates(Mechanism):
         queue."""
         if not entries:
             return True
-        shard, residency = shard_of(queue), Residency.ABSENT
+        shard, residency = queue.cache_shard, _ABSENT
         window = 0 if is_repeat else self.windows.size
         if window and (queue.pool is not None or entries[0].group):
             window = self.windows.choose_size(queue, bool(entries[0].group))
@@ -73,7 +74,7 @@ class CacheUpdates(Mechanism):
                     self._puts.count_failure(error)
                     raise
                 self._puts.duration.observe(perf_counter_ns() - started_ns)
-            if residency is Residency.ABSENT:
+            if residency is _ABSENT:
                 residency = await self.epochs.put_again(queue, entries, observed, window)
         except CacheUnavailable, StoreUnavailable, OutcomeUnknown:
             self.idle.mark_written(shard)
@@ -83,18 +84,18 @@ class CacheUpdates(Mechanism):
             if queue.layout is not None:
                 self.waiters.ready_shards.add(queue)
             self.waiters.wake(queue.uid, len(entries), queue.shard)
-        if residency is Residency.ABSENT or (self.idle.active is not None and shard not in self.idle.written):
+        if residency is _ABSENT or (self.idle.active is not None and shard not in self.idle.written):
             self.idle.mark_written(shard)
-        if residency is Residency.ABSENT:
+        if residency is _ABSENT:
             self.filler.start(queue)
-        return residency is Residency.READY
+        return residency is _READY
 
     async def remove(self, queue: Queue, addresses: Sequence[int]) -> int | None:
         """Removes messages that the store no longer has from their shard. Never raises. Returns how many the shard had,
         or None if it did not confirm."""
         if not addresses:
             return 0
-        shard, started_ns, removed = shard_of(queue), perf_counter_ns(), None
+        shard, started_ns, removed = queue.cache_shard, perf_counter_ns(), None
         try:
             removed = await self.cache.remove(shard, addresses)
             self._removes.duration.observe(perf_counter_ns() - started_ns)
@@ -115,7 +116,7 @@ class CacheUpdates(Mechanism):
     def wake_anywhere(self, queue: Queue, count: int) -> None:
         """Wakes this many receives that wait for the shard, here or else on other nodes."""
         if left := count - self.waiters.wake_spare(queue.uid, count, queue.shard):
-            self.shared.wakeups.forward(shard_of(queue), left)
+            self.shared.wakeups.forward(queue.cache_shard, left)
 
     async def remove_taken(self, queue: Queue, gone: Sequence[Received]) -> None:
         """Removes messages that the caller has taken, and then not found in the store. Never raises. A message that is
@@ -138,6 +139,6 @@ class CacheUpdates(Mechanism):
         """Returns the cache's entry of each message, or None for one that it lacks. An unreachable cache knows none of
         them."""
         try:
-            return await self.cache.lookup(shard_of(queue), addresses)
+            return await self.cache.lookup(queue.cache_shard, addresses)
         except CacheUnavailable:
             return [None] * len(addresses)

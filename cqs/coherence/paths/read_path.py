@@ -39,7 +39,6 @@ from cqs.coherence.state.releases import Releases
 from cqs.errors import CacheUnavailable, OutcomeUnknown, ServiceUnavailable, StoreUnavailable
 from cqs.model.invocation import Invocation
 from cqs.model.queue import Queue
-from cqs.model.sharding.shard import shard_of
 from cqs.store.interface import Lease
 from cqs.util.fair_semaphore import Permit
 
@@ -94,7 +93,7 @@ class ReadPath(Mechanism):
         Deposed on a node that may not serve."""
         if self.exclusion.may_refuse:
             self.cluster.membership.check_serving()
-        shard, guard, marks = shard_of(queue), self.deadlines.guard, self.marks
+        shard, guard, marks = queue.cache_shard, self.deadlines.guard, self.marks
         if guard.is_watching and guard.look():
             await self.deadlines.correct()
         if self.idle.active is not None and shard not in self.idle.active and not request.retry:
@@ -168,7 +167,7 @@ class ReadPath(Mechanism):
     async def forget_takes(self, queue: Queue, invocations: list[Invocation]) -> None:
         """Tells the cache that these calls deliver nothing of their take, and may take again. Never raises."""
         with contextlib.suppress(CacheUnavailable):
-            await self.cache.forget_takes(shard_of(queue), invocations)
+            await self.cache.forget_takes(queue.cache_shard, invocations)
 
     def check_serving(self) -> None:
         """Checks after a take that this node may still deliver. Raises ServiceUnavailable while a node with another
@@ -198,7 +197,7 @@ class ReadPath(Mechanism):
         self.deadlines.has_new_leases = True
         if is_replay:
             await self.lost_leases.confirm_replay(queue, taken, attempt_id)
-        shard, marks, peers = shard_of(queue), self.marks, self.peers
+        shard, marks, peers = queue.cache_shard, self.marks, self.peers
         is_suspect = (marks and marks.is_suspect(shard, began_s)) or (peers and peers.is_stale(queue.key))
         if is_suspect or shard in self.fallback_leases.by_shard:
             taken = await self.suspect.drop_stale(queue, taken, attempt_id, began_s)
@@ -244,7 +243,7 @@ class ReadPath(Mechanism):
         damaged = [one for one in read if one.message is None and (queue.storage_id, one.address) in self.store.damage]
         for one in damaged:
             with contextlib.suppress(CacheUnavailable):
-                await self.cache.hide(shard_of(queue), one.ticket, self.clock.now_ms() + DAMAGED_MS)
+                await self.cache.hide(queue.cache_shard, one.ticket, self.clock.now_ms() + DAMAGED_MS)
         return await self.lost_leases.skip(queue, read, {one.address for one in damaged}, attempt_id)
 
     def _must_store_lease(self, queue: Queue) -> bool:
@@ -266,8 +265,8 @@ class ReadPath(Mechanism):
     def gets_wakeups(self, queue: Queue) -> bool:
         """Returns whether this node is notified when the queue's messages become ready."""
         if queue.layout is None:
-            return self.shared.wakeups.is_subscribed(shard_of(queue))
-        return all(self.shared.wakeups.is_subscribed(shard_of(shard)) for shard in queue.list_readable())
+            return self.shared.wakeups.is_subscribed(queue.cache_shard)
+        return all(self.shared.wakeups.is_subscribed(shard.cache_shard) for shard in queue.list_readable())
 
     def forward_wakeup(self, queue: Queue) -> None:
         """Passes an unused wake-up for this shard to another waiting receive, here or on another node."""

@@ -30,7 +30,6 @@ from cqs.errors import CqsError, OutcomeUnknown
 from cqs.events import Write
 from cqs.model.message import Message
 from cqs.model.queue import Queue
-from cqs.model.sharding.shard import shard_of
 from cqs.telemetry.audit.intent import Intent
 
 
@@ -66,10 +65,10 @@ class WritePath(Mechanism):
         """Adds messages to standard queues in one commit; durable when it returns. Several parts need a local store.
         Raises ServiceUnavailable or QueueDoesNotExist if another node purged or deleted a queue meanwhile."""
         for queue, _ in parts:
-            if shard_of(queue) not in self.idle.written:
+            if queue.cache_shard not in self.idle.written:
                 await self.activate(queue)
         known, now_s = self.epochs.by_shard, self.clock.monotonic_s()
-        epochs = [ObservedEpoch(known.get(shard_of(queue), UNKNOWN), now_s) for queue, _ in parts]
+        epochs = [ObservedEpoch(known.get(queue.cache_shard, UNKNOWN), now_s) for queue, _ in parts]
         try:
             opened = await self.append_to_store(parts)
         except CqsError as error:
@@ -101,8 +100,8 @@ class WritePath(Mechanism):
         await self.idle.activate(queue)
 
     def _record_in_doubt(self, queue: Queue, addresses: Sequence[int]) -> None:
-        self.idle.mark_written(shard_of(queue))
-        self.dirty.add(shard_of(queue), addresses)
+        self.idle.mark_written(queue.cache_shard)
+        self.dirty.add(queue.cache_shard, addresses)
         self.listener.doubtful(queue, addresses)
 
     async def publish(self, parts: Appends, epochs: Sequence[ObservedEpoch], opened: Sequence[Intent]) -> None:
