@@ -89,7 +89,6 @@ class Coherence:
     transfer: Transfer
     dead_letters: DeadLetters
     archive: Archive
-    router: ShardRouter
     retries: Retries
     # The queues, and what the cache and the store have of them.
     registry_sync: RegistrySync
@@ -202,11 +201,11 @@ class Coherence:
         self.route, self.locate = self.router.route, self.router.locate
         self.allocate = self.write_path.allocate_addresses
         self.append, self.append_in_order = self.write_path.append_all, self.fifo_path.append_all
-        self.poll, self.release = self.poll_path.poll, self.read_path.release
+        self.poll, self.release = self.poll_path.poll, self.releases.release
         self.fence, self.change_leases = self.lease_path.fence, self.lease_changes.change_all
         self.delete, self.delete_to_archive = self.write_path.delete_all, self.archive.delete_all
         # For a long poll that sleeps.
-        self.gets_wakeups, self.forward_wakeup = self.read_path.gets_wakeups, self.read_path.forward_wakeup
+        self.gets_wakeups, self.forward_wakeup = self.read_path.gets_wakeups, self.updates.wake_anywhere
         self.compute_pause_s = self.without_cache.searches.compute_pause_s
 
     def _build[M: Mechanism](self, kind: Callable[..., M], **given: object) -> M:

@@ -87,7 +87,7 @@ def place(engine: Engine, queue: Queue, imports: Sequence[Imported], sender_id: 
     """Gives checked messages their shards and addresses, for `append`. Raises ServiceUnavailable."""
     parts, now_ms = [], engine.clock.now_ms()
     for shard, indexes in split_by_shard(queue, [find_shard(queue, sender_id, one.given.group) for one in imports]):
-        placed = zip(indexes, engine.coherence.write_path.allocate_addresses(shard, len(indexes)), strict=True)
+        placed = zip(indexes, engine.coherence.allocate(shard, len(indexes)), strict=True)
         messages = [_build_message(shard, imports[index], address, sender_id, now_ms) for index, address in placed]
         parts.append(Part(shard, indexes, messages))
     return parts

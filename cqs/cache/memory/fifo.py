@@ -129,16 +129,7 @@ class Group:
 class FifoReadyQueue:
     """Implements `ReadyQueue` for a FIFO shard: groups take turns, and each delivers its messages in order."""
 
-    __slots__ = (
-        "_ages",
-        "_group",
-        "_groups",
-        "_is_filling",
-        "_lock",
-        "_rotation",
-        "_served",
-        "groups_in_flight",
-    )
+    __slots__ = ("_ages", "_group", "_groups", "_is_filling", "_lock", "_rotation", "_served", "groups_in_flight")
 
     def __init__(self) -> None:
         self.groups_in_flight = 0

@@ -113,7 +113,7 @@ class CacheUpdates(Mechanism):
             self.fallback_leases.discard(shard, addresses)
         return removed
 
-    def wake_anywhere(self, queue: Queue, count: int) -> None:
+    def wake_anywhere(self, queue: Queue, count: int = 1) -> None:
         """Wakes this many receives that wait for the shard, here or else on other nodes."""
         if left := count - self.waiters.wake_spare(queue.uid, count, queue.shard):
             self.shared.wakeups.forward(queue.cache_shard, left)

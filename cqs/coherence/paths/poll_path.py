@@ -22,6 +22,7 @@ from cqs.coherence.paths.pop_path import LEASE_MS, PopPath
 from cqs.coherence.paths.read_path import FromStore, ReadPath
 from cqs.coherence.paths.shard_router import ShardRouter
 from cqs.coherence.shared import Mechanism
+from cqs.coherence.state.releases import Releases
 from cqs.errors import Overloaded, ServiceUnavailable, UnsupportedOperation
 from cqs.model import limits
 from cqs.model.flow import Flow
@@ -114,6 +115,7 @@ class PollPath(Mechanism):
     read_path: ReadPath
     pop_path: PopPath
     dead_letters: DeadLetters
+    releases: Releases
     receipts: Receipts
     in_flight_max: int
     is_local: bool
@@ -220,7 +222,7 @@ class PollPath(Mechanism):
                 break
             taken = await read_path.take(queue, take, request.is_cache_only, permit=late_permit)
             if not isinstance(taken, Taken):
-                return self._deliver(queue, request, taken.received, started_ns, is_from_store=True)
+                return self._deliver(queue, request, taken.received, started_ns, from_store=True)
             turns = None
             if request.turns > 1 and take.visibility_ms:
                 taken, turns = await self._take_turns(queue, take, taken, request)
@@ -246,7 +248,7 @@ class PollPath(Mechanism):
                 turns = turns or _assign_turns(take, found)
                 await self._forget_undelivered(queue, request, turns, received)
             if received:
-                polled = self._deliver(queue, request, received, started_ns, is_from_store=False)
+                polled = self._deliver(queue, request, received, started_ns, from_store=False)
                 return polled if turns is None else msgspec.structs.replace(polled, turns=turns, superseded=superseded)
             if superseded:
                 return Polled([], turns=turns, superseded=superseded)
@@ -325,7 +327,7 @@ class PollPath(Mechanism):
             if popped is None:
                 return Polled([], is_from_store=True)
             if popped:
-                return self._deliver(queue, request, popped, started_ns, is_from_store=False)
+                return self._deliver(queue, request, popped, started_ns, from_store=False)
         return Polled([])
 
     async def _reserve(self, queue: Queue, permit: Permit, taken: list[Received], attempt_id: str) -> None:
@@ -338,43 +340,29 @@ class PollPath(Mechanism):
         try:
             await permit.acquire(_weigh(taken))
         except Overloaded as error:
-            await self.read_path.release(queue, taken, attempt_id)
+            await self.releases.release(queue, taken, attempt_id)
             if attempt_id:
                 raise ServiceUnavailable from error
             raise
 
     def _deliver(
-        self,
-        queue: Queue,
-        request: ReceiveRequest,
-        received: Sequence[Received],
-        started_ns: int,
-        *,
-        is_from_store: bool,
+        self, queue: Queue, request: ReceiveRequest, received: Sequence[Received], started_ns: int, from_store: bool
     ) -> Polled:
         """Gives each message the receipt handle of this receive, and reports it; a pop has reported itself."""
-        write, uid, shard = self.receipts.write, queue.shard_uid, queue.shard
-        deliveries = [
-            Delivery(
-                one.message,
-                one,
-                write(Receipt(one.address, uid, POPPED if one.is_pop else one.receive_number, one.received_ms)),
-                shard,
-            )
-            for one in received
-            if one.message is not None
-        ]
+        write, uid, deliveries = self.receipts.write, queue.shard_uid, []
+        for one in received:
+            if one.message is not None:
+                receipt = Receipt(one.address, uid, POPPED if one.is_pop else one.receive_number, one.received_ms)
+                deliveries.append(Delivery(one.message, one, write(receipt), queue.shard))
         if deliveries:
             if not received[0].is_pop:
                 self.read_path.check_serving()  # The node may have been paused since the take.
                 if received[0].replaced_number:
                     self.listener.receive_replayed(queue, received, request.receiver_id)
                 else:
-                    self.listener.received(
-                        queue, received, is_from_store=is_from_store, receiver_id=request.receiver_id
-                    )
+                    self.listener.received(queue, received, is_from_store=from_store, receiver_id=request.receiver_id)
             self.metrics.queues.in_use[queue.key].receive_times.observe(perf_counter_ns() - started_ns)
-        return Polled(deliveries, is_from_store=is_from_store)
+        return Polled(deliveries, is_from_store=from_store)
 
 
 async def _report_paused(paused_ms: int) -> Polled:

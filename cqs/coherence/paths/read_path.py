@@ -160,10 +160,6 @@ class ReadPath(Mechanism):
         wanted = [one for one in taken.received if one.address not in taken.superseded]
         return msgspec.structs.replace(taken, received=wanted)
 
-    async def release(self, queue: Queue, taken: list[Received], attempt_id: str) -> None:
-        """Undoes a receive that does not deliver these messages (`cqs.coherence.state.releases`)."""
-        await self.releases.release(queue, taken, attempt_id)
-
     async def forget_takes(self, queue: Queue, invocations: list[Invocation]) -> None:
         """Tells the cache that these calls deliver nothing of their take, and may take again. Never raises."""
         with contextlib.suppress(CacheUnavailable):
@@ -267,7 +263,3 @@ class ReadPath(Mechanism):
         if queue.layout is None:
             return self.shared.wakeups.is_subscribed(queue.cache_shard)
         return all(self.shared.wakeups.is_subscribed(shard.cache_shard) for shard in queue.list_readable())
-
-    def forward_wakeup(self, queue: Queue) -> None:
-        """Passes an unused wake-up for this shard to another waiting receive, here or on another node."""
-        self.updates.wake_anywhere(queue, 1)

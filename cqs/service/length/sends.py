@@ -47,7 +47,7 @@ async def _identify(engine: Engine, queue: Queue, inputs: Sequence[MessageInput]
 
 
 async def _identify_by_id(engine: Engine, shard: Queue, inputs: Sequence[MessageInput]) -> _Identities:
-    addresses = engine.coherence.write_path.allocate_addresses(shard, len(inputs))
+    addresses = engine.coherence.allocate(shard, len(inputs))
     by_group = shard.settings.dedup_scope is DedupScope.GROUP
     wanted = [
         Wanted((one.group or "") if by_group else "", message_rules.dedup_id_of(one, shard.settings) or "", address)

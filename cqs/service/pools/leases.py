@@ -70,7 +70,7 @@ async def change(engine: Engine, queue: Queue, changes: Sequence[Change]) -> Seq
     require_pool(queue)
     if queue.layout is None:
         return await _change(engine, queue, changes)
-    numbers = await engine.coherence.router.locate(queue, [one.receipt for one in changes])
+    numbers = await engine.coherence.locate(queue, [one.receipt for one in changes])
     return await call_by_shard(queue, numbers, changes, partial(_change, engine))
 
 

@@ -210,3 +210,15 @@ async def test_of_several_workers_the_slowest_stands_and_counts_add_up() -> None
 
     assert recent["sent"] == 2
     assert recent["send_most_ms"] == pytest.approx(33.554432)
+
+
+@pytest.mark.parametrize("count", [1, 2, 3, 100, 101])
+def test_a_look_is_the_same_whether_the_times_were_folded_or_not(count: int) -> None:
+    rng, pending, folded = random.Random(count), CallTimes(), CallTimes()
+    taken = [round(rng.lognormvariate(0, 5) * MS) + 1 for _ in range(count)]
+    pending.observe_all(taken)
+    folded.observe_all(taken)
+    folded.fold()
+
+    assert pending.look() == folded.look()
+    assert pending.look() == folded.look() == NOTHING
