@@ -18,8 +18,7 @@ The budgets bound only memory: the calls that they admit still compete for the C
 (`cqs.api.executor`) and Cassandra's scheduler (`cqs.store.cassandra.driver.scheduler`) let consumers go first.
 """
 
-from collections.abc import Hashable, Sequence
-from typing import TYPE_CHECKING
+from collections.abc import Hashable
 
 from cqs.errors import Overloaded
 from cqs.model import limits
@@ -28,9 +27,6 @@ from cqs.service.peek import PAGE_BYTES_MAX
 from cqs.shapes.shape import Shape
 from cqs.store.interface import READ_AT_ONCE
 from cqs.util.fair_semaphore import FairSemaphore, Permit
-
-if TYPE_CHECKING:
-    from cqs.api.call import Call
 
 CALLS_BYTES = 48_000_000
 ENTRY_BYTES = 32_000
@@ -95,16 +91,3 @@ def name_target(given: Shape) -> str:
     """Returns the name of the queue or topic that an input is for, unverified; "" if there is none."""
     target = getattr(given, "queue_url", "") or getattr(given, "topic_arn", "") or getattr(given, "target_arn", "")
     return (target or "")[-_NAME_LENGTH_MAX:].rpartition("/")[2]
-
-
-def weigh(calls: Sequence[Call]) -> int:
-    """Returns the size that the permit of these calls of one action must have before they begin."""
-    action, size = calls[0].operation.action, 0
-    if action.admission == "page":
-        return PEEK_BYTES
-    member = "publish_batch_request_entries" if action.name == "PublishBatch" else "entries"
-    is_batch = member in calls[0].given.__struct_fields__
-    for call in calls:
-        count = min(len(getattr(call.given, member) or ()), limits.BATCH_ENTRIES_MAX) or 1 if is_batch else 1
-        size += len(call.request.body) + count * ENTRY_BYTES
-    return size

@@ -7,7 +7,7 @@ from typing import Any, Protocol
 
 import msgspec
 
-from cqs.api.admission import Admission
+from cqs.api.admission import ENTRY_BYTES, PEEK_BYTES, Admission
 from cqs.api.context import Context
 from cqs.errors import CqsError
 from cqs.model import limits
@@ -104,6 +104,19 @@ class Call(Context, gc=False):
 
     def resume(self) -> None:
         self.executor.resume(self)
+
+
+def weigh(calls: Sequence[Call]) -> int:
+    """Returns the size that the permit of these calls of one action must have before they begin."""
+    action, size = calls[0].operation.action, 0
+    if action.admission == "page":
+        return PEEK_BYTES
+    member = "publish_batch_request_entries" if action.name == "PublishBatch" else "entries"
+    is_batch = member in calls[0].given.__struct_fields__
+    for call in calls:
+        count = min(len(getattr(call.given, member) or ()), limits.BATCH_ENTRIES_MAX) or 1 if is_batch else 1
+        size += len(call.request.body) + count * ENTRY_BYTES
+    return size
 
 
 class Group[Target](msgspec.Struct, gc=False):

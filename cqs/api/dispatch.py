@@ -15,7 +15,7 @@ from typing import Protocol
 from cqs.api.admission import Admission
 from cqs.api.auth.access import Access
 from cqs.api.auth.authenticator import Proxies
-from cqs.api.auth.cors import FETCH_SITE, ORIGIN, Origins
+from cqs.api.auth.cors import Origins
 from cqs.api.auth.refusal_log import RefusalLog
 from cqs.api.call import LARGE_BYTES, PARKED, Call, Outcome
 from cqs.api.error_replies import ErrorReplies
@@ -23,7 +23,6 @@ from cqs.api.errors import MethodNotAllowed
 from cqs.api.executor import Executor
 from cqs.api.families import negotiate
 from cqs.api.http.memory_budget import UNCOUNTED_BYTES
-from cqs.api.operations import Operation
 from cqs.api.protocol.codec import read_large
 from cqs.api.replies import Handover, Replies
 from cqs.api.request import Reply, Request, RequestIds, await_reply, index_headers
@@ -33,7 +32,6 @@ from cqs.errors import MissingAuthenticationToken, NotServing, RequestThrottled
 from cqs.model.action_table import ACTIONS
 from cqs.model.identity import Caller, Role
 from cqs.service.engine import Engine
-from cqs.shapes.shape import Shape
 from cqs.util.clock import Clock
 from cqs.util.token_bucket import TokenBuckets
 
@@ -123,18 +121,15 @@ class Dispatcher:
         client's `run` is cancelled. Never raises."""
         call = self._open_call(request)
         try:
-            if request.method != b"POST" or ORIGIN in call.head or FETCH_SITE in call.head:
-                self.origins.check(call.head, request.method)
-                if request.method == b"OPTIONS":
-                    self.replies.answer_preflight(call)
-                    return
-                if request.method not in (b"POST", b"GET"):
-                    raise MethodNotAllowed
+            if not request.is_plain and self._screen(call):
+                return
             self._authenticate(call)
-            if len(request.body) > LARGE_BYTES:
-                self.executor.start(call, self._decode_large(call))
-            else:
-                self._begin(call, call.codec.read(request, call.head))
+            if len(request.body) > LARGE_BYTES or call.caller is _ANONYMOUS:
+                self.executor.start(call, self._decode_later(call))
+                return
+            call.operation, call.given = call.codec.read(request, call.head)
+            call.action = call.operation.name
+            self.executor.add(call)
         except KeysOutdated:
             self.executor.start(call, self._authenticate_later(call))
         except Exception as error:
@@ -157,6 +152,17 @@ class Dispatcher:
             executor, family, codec, executor.turn_ns or perf_counter_ns(),
         )  # fmt: skip
 
+    def _screen(self, call: Call) -> bool:
+        """Checks the request's method, and its origin if a web page may have sent it. Returns whether it is a browser's
+        preflight request, which is then answered."""
+        method = call.request.method
+        self.origins.check(call.head, method)
+        if method == b"OPTIONS":
+            self.replies.answer_preflight(call)
+        elif method not in (b"POST", b"GET"):
+            raise MethodNotAllowed
+        return method == b"OPTIONS"
+
     def _authenticate(self, call: Call) -> None:
         """Runs the checks that need no decoded body: whether this server serves, the signature and the rate limit. Sets
         the call's caller."""
@@ -178,15 +184,13 @@ class Dispatcher:
     async def _authenticate_later(self, call: Call) -> Outcome:
         await self._catch_up()
         self._authenticate(call)
-        return await self._decode_large(call)
+        return await self._decode_later(call)
 
-    async def _decode_large(self, call: Call) -> Outcome:
-        self._begin(call, await read_large(call.codec, call.request, call.head))
-        return PARKED
-
-    def _begin(self, call: Call, decoded: tuple[Operation, Shape]) -> None:
-        operation, call.given = decoded
-        call.operation, call.action = operation, operation.name
-        if call.caller is _ANONYMOUS and operation.action.resource != "token":  # The request named two actions.
+    async def _decode_later(self, call: Call) -> Outcome:
+        """Decodes a call of any size or caller."""
+        call.operation, call.given = await read_large(call.codec, call.request, call.head)
+        call.action = call.operation.name
+        if call.caller is _ANONYMOUS and call.operation.action.resource != "token":  # The request named two actions.
             raise MissingAuthenticationToken
         self.executor.add(call)
+        return PARKED

@@ -69,7 +69,7 @@ class ErrorReplies:
         if isinstance(error, StoreBehind) and is_all_or_nothing(call.action):
             error = Overloaded()
         entry, text = call.family.to_error(error) if isinstance(error, SqsError) else (UNAVAILABLE, _UNAVAILABLE_TEXT)
-        reply = call.codec.write_error(entry, text, request_id)
+        reply = call.codec.write_error(entry, text, request_id, call.head)
         if isinstance(error, SqsError) and error.hint:
             hint = error.hint.encode(errors="replace")[:HINT_BYTES_MAX]
             reply.more += ((b"X-CQS-Hint", quote(hint, _UNQUOTED).encode()),)

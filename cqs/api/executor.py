@@ -25,8 +25,8 @@ from time import perf_counter_ns
 from typing import Any
 
 from cqs.api import urls
-from cqs.api.admission import Admission, name_target, weigh
-from cqs.api.call import MESSAGES_MAX, PARKED, Call, Group, Outcome, Verb
+from cqs.api.admission import Admission, name_target
+from cqs.api.call import MESSAGES_MAX, PARKED, Call, Group, Outcome, Verb, weigh
 from cqs.api.gate import authorize_request
 from cqs.api.http.memory_budget import UNCOUNTED_BYTES
 from cqs.api.protocol.codec import read_large

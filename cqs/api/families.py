@@ -18,10 +18,8 @@ from cqs.api.request import Head, Request
 from cqs.errors import SqsError
 
 _TARGET, _JSON_TYPE = TARGET_PREFIX.encode(), CONTENT_TYPE.encode()
-_JSON = [
-    [JsonCodec(is_query_mode=is_on, by_target=table) for is_on in (False, True)] for table in (EXTENDED, BY_TARGET)
-]
-"""By whether the server is strict, and whether the client has set x-amzn-query-mode."""
+_JSON = {False: JsonCodec(EXTENDED), True: JsonCodec(BY_TARGET)}
+"""By whether the server is strict."""
 _QUERY, _QUERY_AS_JSON = QueryCodec(is_json=False), QueryCodec(is_json=True)
 _STATISTICS = StatisticsCodec()
 _SNS = {is_json: SnsCodec(is_json=is_json) for is_json in (False, True)}
@@ -54,10 +52,7 @@ def _find_sqs_codec(request: Request, head: Head, is_strict: bool) -> Codec | No
     if request.method == b"POST" and (
         content_type.startswith(b"application/x-amz-json") or _has_json_target(head, content_type)
     ):
-        is_query_mode = head.get(b"x-amzn-query-mode", b"").lower() == b"true"
-        if is_peek:
-            return JsonPeekCodec(is_query_mode=is_query_mode, is_strict=is_strict)
-        return _JSON[is_strict][is_query_mode]
+        return JsonPeekCodec(is_strict=is_strict) if is_peek else _JSON[is_strict]
     if is_peek:
         return QueryPeekCodec(is_json=_accepts_json(head), is_strict=is_strict)
     return _STATISTICS if request.method == b"GET" and is_for_statistics(request) else None
@@ -123,8 +118,7 @@ def negotiate(request: Request, head: Head, is_strict: bool) -> tuple[Family, Co
     """Returns the API that a request is for, and the codec of its protocol. A request that no family recognizes is read
     as a form for SQS."""
     if head.get(b"content-type") == _JSON_TYPE and request.target == b"/" and request.method == b"POST":
-        mode = head.get(b"x-amzn-query-mode")
-        return SQS, _JSON[is_strict][mode == b"true" or (mode is not None and mode.lower() == b"true")]
+        return SQS, _JSON[is_strict]
     for family in FAMILIES:
         codec = family.find_codec(request, head, is_strict)
         if codec is not None:

@@ -38,22 +38,26 @@ _UUID_LENGTH, _CACHED_BYTES_MAX = 36, 1_024
 _INDEXES = [bytes([index]) for index in range(256)]
 
 
-def read_attempt(head: Head) -> tuple[bytes, int]:
+def read_attempt(request: Request, head: Head) -> tuple[bytes, int]:
     """Returns the call's id, or b"" if it has none, and the attempt's number from 1. A call that gives no number is a
     first attempt."""
-    if not (call_id := head.get(b"amz-sdk-invocation-id")):
-        if not (call_id := head.get(b"aws-sdk-invocation-id")):
+    if request.ending:
+        _, call_id, numbering, _ = request.ending
+    else:
+        call_id, numbering = head.get(b"amz-sdk-invocation-id", b""), head.get(b"amz-sdk-request", b"")
+    if not call_id:
+        if not (call_id := head.get(b"aws-sdk-invocation-id", b"")):
             return b"", 1
         if retries := _match_retries(head.get(b"aws-sdk-retry", b"")):
             return call_id, min(int(retries[1]) + 1, ATTEMPT_MAX)
-    mark, attempt = _parse_attempt(head.get(b"amz-sdk-request"), head.get(b"user-agent"))
+    mark, attempt = _parse_attempt(numbering, head.get(b"user-agent"))
     return mark + call_id, attempt
 
 
 def read_invocation(request: Request, head: Head, caller: Caller) -> Invocation | None:
     """Returns the identity of the call, or None if it has no id. The key leaves out the host, the signature and the
     access key, which may differ between attempts."""
-    call_id, attempt = read_attempt(head)
+    call_id, attempt = read_attempt(request, head)
     if not call_id:
         return None
     key = _digest((call_id, caller.account, caller.user_id, head.get(b"x-amz-target"), request.target, request.body))
@@ -120,7 +124,7 @@ def identify_messages(
 
 
 @lru_cache(128)
-def _parse_attempt(numbering: bytes | None, agent: bytes | None) -> tuple[bytes, int]:
+def _parse_attempt(numbering: bytes, agent: bytes | None) -> tuple[bytes, int]:
     """Returns what stands before the call's id, and the attempt's number from 1."""
     if not numbering:
         return b"", 1

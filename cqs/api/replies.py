@@ -12,10 +12,10 @@ from typing import NamedTuple
 import structlog
 
 from cqs.api.admission import Admission, name_target
-from cqs.api.auth.cors import ORIGIN, Origins
+from cqs.api.auth.cors import Origins
 from cqs.api.call import PARKED, Call, Outcome
 from cqs.api.error_replies import ErrorReplies, is_all_or_nothing
-from cqs.api.request import SLICE_BYTES, VIEW, Reply, Request, RequestIds
+from cqs.api.request import ORIGIN, SLICE_BYTES, VIEW, Reply, Request, RequestIds
 from cqs.auth.credentials import KeysOutdated
 from cqs.errors import CqsError, Deposed, NotServing, Overloaded, ServiceUnavailable, StoreBehind, StoreUnavailable
 from cqs.model.action_table import ACTIONS
@@ -59,7 +59,7 @@ class Replies:
     def answer(self, calls: Sequence[Call], outcomes: Iterable[Outcome]) -> int:
         """Answers the calls, except the parked ones, and returns how many have succeeded. Neighbours of one action and
         turn are counted together."""
-        outcomes, last, counted, answered = iter(outcomes), None, 0, 0
+        outcomes, action, started_ns, counted, answered = iter(outcomes), "", 0, 0, 0
         for call in calls:
             outcome = next(outcomes)
             if outcome is not None and not isinstance(outcome, Shape):
@@ -77,17 +77,19 @@ class Replies:
                 self._report_held_up(call, call.held_up_by, reply)
             if len(reply.body) > SLICE_BYTES:
                 self._hold(call, len(reply.body))
-            if VIEW in call.head and self._view is not None:
-                reply.more += ((b"X-CQS-View", self._view.get()),)
-            if self._is_logging or ORIGIN in call.head:
-                self._complete(call, reply)
-            if last is not None and (call.started_ns != last.started_ns or call.action != last.action):
-                self.record(last.action, "", perf_counter_ns() - last.started_ns, answered - counted)
-                counted = answered
-            last, answered = call, answered + 1
+            if self._is_logging or not call.request.is_plain:
+                if VIEW in call.head and self._view is not None:
+                    reply.more += ((b"X-CQS-View", self._view.get()),)
+                if self._is_logging or ORIGIN in call.head:
+                    self._complete(call, reply)
+            if call.started_ns is not started_ns or call.action is not action:
+                if answered:
+                    self.record(action, "", perf_counter_ns() - started_ns, answered - counted)
+                action, started_ns, counted = call.action, call.started_ns, answered
+            answered += 1
             call.client.answer(reply)
-        if last is not None:
-            self.record(last.action, "", perf_counter_ns() - last.started_ns, answered - counted)
+        if answered:
+            self.record(action, "", perf_counter_ns() - started_ns, answered - counted)
         return answered
 
     def answer_preflight(self, call: Call) -> None:

@@ -4,7 +4,7 @@ are verified over what was received."""
 import asyncio
 import random
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
-from itertools import count, repeat
+from itertools import chain, count, repeat
 from operator import add
 from typing import Protocol
 
@@ -24,6 +24,10 @@ HELD = b"x-cqs-held-ms"
 its own wait."""
 VIEW = b"x-cqs-view"
 """The header by which a client asks for the version of the cluster's list of nodes."""
+ORIGIN, FETCH_SITE = b"origin", b"sec-fetch-site"
+"""The headers by which a browser tells which page sends a request."""
+ENDING = b"authorization", b"amz-sdk-invocation-id", b"amz-sdk-request", b"content-length"
+"""The last fields of the requests of boto3 and the AWS CLI. All that precedes the signature repeats."""
 
 Headers = Sequence[tuple[bytes, bytes]]
 Head = Mapping[bytes, bytes]
@@ -90,6 +94,21 @@ class Request(msgspec.Struct, frozen=True, gc=False):
     empty then."""
     is_secure: bool = False
     """Whether this connection uses TLS."""
+    is_plain: bool = False
+    """Whether it is known to be a POST without ORIGIN, FETCH_SITE and VIEW, as the requests of SDKs are."""
+    ending: tuple[bytes, ...] = ()
+    """The signature and the values of the other ENDING fields, if its head ends with them. `head` then lacks these
+    values, and is shared with the client's other requests."""
+
+    def complete_head(self) -> Head | None:
+        """Returns `head` with the values of `ending`."""
+        if not self.ending or self.head is None:
+            return self.head
+        signature, call_id, numbering, length = self.ending
+        head = dict(self.head)
+        head[b"authorization"] += signature
+        head[b"amz-sdk-invocation-id"], head[b"amz-sdk-request"], head[b"content-length"] = call_id, numbering, length
+        return head
 
 
 class Rest(Protocol):
@@ -195,8 +214,9 @@ def read_held_ms(head: Head) -> int:
     return int(digits) if digits.isdigit() else 0
 
 
-_COUNTER_MIN = 10**11
-"""The least number of twelve digits."""
+_THOUSANDS_MIN = 10**8
+"""The least number of nine digits."""
+_ENDINGS = [f"{number:03}" for number in range(1_000)]
 
 
 class RequestIds:
@@ -208,5 +228,6 @@ class RequestIds:
     def __init__(self, rng: random.Random) -> None:
         number = rng.getrandbits(80)
         start = f"{number >> 48:08x}-{number >> 32 & 0xFFFF:04x}-{number >> 16 & 0xFFFF:04x}-{number & 0xFFFF:04x}"
-        numbers = count(_COUNTER_MIN + rng.getrandbits(36))
-        self.next: Callable[[], str] = map(add, repeat(f"{start}-"), map(repr, numbers)).__next__
+        thousands = count(_THOUSANDS_MIN + rng.getrandbits(36) // 1_000)
+        blocks = (map(add, repeat(f"{start}-{thousand}"), _ENDINGS) for thousand in thousands)
+        self.next: Callable[[], str] = chain.from_iterable(blocks).__next__

@@ -32,6 +32,8 @@ class MessageInput(msgspec.Struct, frozen=True, gc=False):
     md5: bytes = b""
     """The body's digest, if it is known already."""
     invocation: Invocation | None = None
+    is_printable: bool = False
+    """Whether the body is known to have no control character of ASCII."""
     is_encrypted: bool = False
     """Whether it is the copy of an encrypted message, and so must be encrypted in any queue."""
 
@@ -59,7 +61,7 @@ def check(given: MessageInput, settings: Settings) -> None:
     if not body:
         raise MissingParameter.named("MessageBody")
     if is_ascii := body.isascii():
-        for character in limits.BAD_ASCII:
+        for character in () if given.is_printable else limits.BAD_ASCII:
             if character in body:
                 raise InvalidMessageContents
     else:

@@ -6,9 +6,19 @@ from typing import Any
 import pytest
 
 from cqs.api.request import Request
+from cqs.model import limits
 from tests.protocol import corpus_messages, corpus_queues
 from tests.protocol.case import Meaning, by_name
-from tests.protocol.world import STANDARD, ApiHarness, code_of, headers_of, make_world, text_of
+from tests.protocol.world import (
+    STANDARD,
+    ApiHarness,
+    code_of,
+    form_request,
+    headers_of,
+    json_request,
+    make_world,
+    text_of,
+)
 
 FLIPPED_CHARACTER = 30
 
@@ -130,3 +140,19 @@ async def test_visibility_batch_fails_entry_by_entry() -> None:
         "none": "MissingParameter",
         "bad": "ReceiptHandleIsInvalid",
     }
+
+
+@pytest.mark.parametrize("character", limits.BAD_ASCII)
+async def test_a_control_character_is_refused_however_it_is_written(character):
+    world = await make_world()
+    escaped = json.dumps({"QueueUrl": STANDARD, "MessageBody": f"a{character}"}).encode()
+    raw = escaped.replace(json.dumps(character)[1:-1].encode(), character.encode())
+    form = b"Action=SendMessage&QueueUrl=orders&MessageBody=a" + character.encode()
+    before = world.state()
+
+    requests = [json_request("SendMessage", escaped), json_request("SendMessage", raw), form_request(form)]
+    replies = [await world.dispatcher.dispatch(one) for one in requests]
+
+    codes = [code_of(headers_of(one), one.body) for one in replies]
+    assert codes == ["InvalidMessageContents", "SerializationException", "InvalidMessageContents"]
+    assert world.state() == before

@@ -3,6 +3,7 @@
 import pytest
 
 from cqs.api.invocations import read_attempt
+from cqs.api.request import Request
 from cqs.service.engine import Tuning
 from tests.protocol.executor_site import Site
 from tests.protocol.repeat_suite import answered
@@ -18,6 +19,7 @@ def number(*numbers, name=ID, agent=b"other"):
     return [{name: b"x", ATTEMPT: b"attempt=%d; max=3" % one, AGENT: agent} for one in numbers]
 
 
+ANY_REQUEST = Request(b"POST", b"/", [])
 ATTEMPTS = {
     "php": [{PHP_ID: b"x", PHP_RETRY: one} for one in (b"0/0", b"1/40", b"2/130")],
     "php, early standard mode": [{PHP_ID: b"x", PHP_RETRY: one} for one in (b"0/0", b"2/0.53", b"3/1.2")],
@@ -82,10 +84,12 @@ async def test_in_doubt_each_call_takes_effect(call, heads):
 
 
 def test_first_attempts_are_not_taken_for_retries():
-    assert [name for name, heads in ATTEMPTS.items() if read_attempt(heads[0])[1] != 1] == ["ruby from 1, renumbered"]
+    assert [name for name, heads in ATTEMPTS.items() if read_attempt(ANY_REQUEST, heads[0])[1] != 1] == [
+        "ruby from 1, renumbered"
+    ]
 
 
 def test_a_number_fits_into_a_byte():
     heads = [{PHP_ID: b"x", PHP_RETRY: b"255/0"}, *number(255, agent=OLD_RUBY)]
 
-    assert [read_attempt(head)[1] for head in heads] == [255, 255]
+    assert [read_attempt(ANY_REQUEST, head)[1] for head in heads] == [255, 255]

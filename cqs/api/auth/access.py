@@ -62,6 +62,8 @@ class OpenAccess:
         self._default = _build_caller(default_account)
         self._starts: dict[bytes, Caller] = {}
         """Cached callers, by the beginning of an Authorization header, up to the end of the key ID."""
+        self._last_start, self._last = b"\n", self._default
+        """The one that was used last. No header begins with a line break."""
 
     def authenticate(self, request: Request, head: Head, signing_name: str) -> Caller:
         text = head.get(b"authorization")
@@ -69,12 +71,15 @@ class OpenAccess:
             form = request.body if head.get(b"content-type", b"").startswith(_FORM) else b""
             has_key = _EQUALS in request.target or (form and max(map(form.find, _KEY_NAMES)) >= 0)
             return self._identify(read_key(request, head)) if has_key else self._default
-        start, slash, _ = text.partition(b"/")
-        caller = self._starts.get(start) if slash else None
-        if caller is None:
+        if text.startswith(self._last_start):
+            return self._last
+        start = text[: text.find(b"/") + 1]
+        if (caller := self._starts.get(start)) is None:
             caller = self._identify(read_key(request, head) if text else b"")
-            if len(self._starts) < CALLERS_CACHED_MAX and slash and _KEY.search(start + slash):
-                self._starts[start] = caller
+            if len(self._starts) >= CALLERS_CACHED_MAX or not _KEY.search(start):
+                return caller
+            self._starts[start] = caller
+        self._last_start, self._last = start, caller
         return caller
 
     def _identify(self, key: bytes) -> Caller:

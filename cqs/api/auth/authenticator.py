@@ -155,7 +155,8 @@ class SignedAccess:
         ServiceUnavailable while access keys can't be checked."""
         host = self._proxies.host(request, head) if self._proxies.is_any else None
         verifier = self._find_verifier(signing_name)
-        base = verifier.verify(request.method, request.target, request.headers, request.body, host, request.head).caller
+        indexed = request.complete_head()
+        base = verifier.verify(request.method, request.target, request.headers, request.body, host, indexed).caller
         now_ms = self._used_ms[base.key_id] = self._clock.now_ms()
         if not (self._is_enforced or base.policy):
             return base

@@ -19,9 +19,8 @@ from ipaddress import ip_address
 from urllib.parse import urlsplit
 
 from cqs.api.errors import HostRefused, OriginRefused
-from cqs.api.request import Head, Headers
+from cqs.api.request import FETCH_SITE, ORIGIN, Head, Headers
 
-ORIGIN, FETCH_SITE = b"origin", b"sec-fetch-site"
 """The header fields by which browsers tell of a page. A POST that has neither needs no check."""
 LOCAL = ("http://localhost:*", "http://127.0.0.1:*", "http://[::1]:*")
 _PORT = re.compile(rb":[0-9]*\Z")

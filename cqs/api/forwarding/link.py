@@ -102,8 +102,8 @@ class Upstream:
 def _serialize(request: Request) -> bytes:
     """Returns the request's bytes, with the headers as they came, since any may be signed. The Connection header is
     left out unless it may be signed."""
-    headers, body = request.headers or list((request.head or {}).items()), request.body
-    names = request.head or index_headers(headers)
+    names = request.complete_head() or index_headers(request.headers)
+    headers, body = request.headers or list(names.items()), request.body
     if b"connection" in names and b"connection" not in names.get(b"authorization", b"") + request.target:
         headers = [one for one in headers if one[0].lower() != b"connection"]
     if b"transfer-encoding" in names:

@@ -168,7 +168,7 @@ class Connection(asyncio.Protocol):
             transport.write(server.writer.serialize(reply, now_s))
         if reply.undelivered is not None and (not is_open or transport.is_closing()):
             run_eagerly(_report_undelivered(reply.undelivered), self._loop)
-        if self._received or self._call_body or self._permit or self._is_last or self._is_full or self._is_half_closed:
+        if self._received or self._call_body or self._is_last or self._is_full or self._is_half_closed:
             self._finish()
         else:
             self._state, self._head, self._has_served = _IDLE, _NO_HEAD, True
@@ -502,7 +502,9 @@ class Connection(asyncio.Protocol):
     def _build_request(self, body: bytes) -> Request:
         head = self._head
         fields = None if head.repeats_name else head.fields
-        return Request(head.method, head.target, head.headers, body, self.address, self, fields, self.is_secure)
+        return Request(
+            head.method, head.target, head.headers, body, self.address, self, fields, self.is_secure, head.is_plain
+        )
 
     def _shed(self) -> None:
         self._refuse(RequestShed())

@@ -24,8 +24,8 @@ CLOSE, KEEP_ALIVE = b"close", b"keep-alive"
 
 
 class RequestHead(msgspec.Struct, gc=False):
-    """Holds the head of a request. `HeadParser` leaves the members after `is_continue_expected` at their defaults, and
-    `HeadReader` leaves `size` and `length`."""
+    """Holds the head of a request. `HeadParser` leaves the members after `is_plain` at their defaults, and
+    `HeadReader` leaves `size`, `length` and `is_plain` (`cqs.api.request.Request`)."""
 
     method: bytes
     target: bytes
@@ -35,6 +35,7 @@ class RequestHead(msgspec.Struct, gc=False):
     length: int = 0
     """The number of bytes of the body."""
     is_continue_expected: bool = False
+    is_plain: bool = False
     headers: Headers = ()
     """The fields as they came."""
     repeats_name: bool = False

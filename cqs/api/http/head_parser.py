@@ -23,7 +23,7 @@ import msgspec
 from cqs.api.http.framing import RequestHead
 from cqs.api.http.limits import HttpLimits
 from cqs.api.http.memory_budget import UNCOUNTED_BYTES
-from cqs.api.request import Client, Head, Request
+from cqs.api.request import ENDING, FETCH_SITE, ORIGIN, VIEW, Client, Head, Request
 
 API_PATH = rb"/|/(?:queue|(?:queue/[a-z0-9-]{1,32}/)?[0-9]{12})/[A-Za-z0-9_.-]{1,80}"
 """The pattern of the paths at which there is no page."""
@@ -54,10 +54,12 @@ class HeadParser:
     """Parses the heads of one client's simple requests, and remembers the order of their field names and the last
     start."""
 
-    __slots__ = ("_is_secure", "_layout", "_limits", "_peer", "_start")
+    __slots__ = ("_head_bytes_max", "_is_secure", "_layout", "_limits", "_peer", "_start", "_whole_bytes_max")
 
     def __init__(self, limits: HttpLimits, peer: str, *, is_secure: bool) -> None:
         self._limits, self._peer, self._is_secure = limits, peer, is_secure
+        self._head_bytes_max = limits.header_bytes_max
+        self._whole_bytes_max = min(limits.body_bytes_max, UNCOUNTED_BYTES)
         self._layout = _NO_LAYOUT
         self._start: _Start | None = None
 
@@ -68,29 +70,33 @@ class HeadParser:
         if (start is None or not raw.startswith(start.raw)) and layout.separator:
             size = raw.find(layout.separator, 0, _START_BYTES_MAX) + len(layout.separator)
             start = self._start = _parse_start(layout, raw[:size])
-        if start is not None and (match := layout.match_rest(raw, start.size, self._limits.header_bytes_max)):
-            target = start.target
-            fields = start.fields.copy()
-            fields[layout.divided] = start.value + match[1]
-            groups = layout.rest_groups
-        elif match := layout.match(raw, 0, self._limits.header_bytes_max) or self._match_any(raw):
-            layout = self._layout
-            target, fields, groups = match[1], layout.blank.copy(), layout.groups
+        if start is not None and (match := layout.match_rest(raw, start.size, self._head_bytes_max)):
+            target, fields, values, size = start.target, start.fields, match.groups(), match.end()
+            if layout.has_ending and len(raw) - size == int(values[-1]) <= self._whole_bytes_max:
+                body, is_plain = raw[size:], layout.is_plain
+                return Request(b"POST", target, (), body, self._peer, client, fields, self._is_secure, is_plain, values)
+            fields, places = fields.copy(), layout.rest_places
+            fields[layout.divided] += values[0]
+        elif match := layout.match(raw, 0, self._head_bytes_max) or self._match_any(raw):
+            layout, values, size = self._layout, match.groups(), match.end()
+            target, fields, places = values[0], layout.blank.copy(), layout.places
         else:
             return None
-        for group, name in groups:
-            fields[name] = match[group]
+        for place, name in places:
+            fields[name] = values[place]
         if layout.has_options and not _has_simple_options(fields):
             return None
-        size, length = match.end(), int(fields[b"content-length"])
+        length = int(fields[b"content-length"])
         if length > self._limits.body_bytes_max:
             return None
-        if len(raw) - size == length <= UNCOUNTED_BYTES:
-            return Request(b"POST", target, (), raw[size:], self._peer, client, fields, self._is_secure)
-        return RequestHead(b"POST", target, fields, size, length, layout.has_options and bool(fields.get(b"expect")))
+        if len(raw) - size == length <= self._whole_bytes_max:
+            return Request(
+                b"POST", target, (), raw[size:], self._peer, client, fields, self._is_secure, layout.is_plain
+            )
+        return RequestHead(b"POST", target, fields, size, length, bool(fields.get(b"expect")), layout.is_plain)
 
     def _match_any(self, raw: bytes) -> re.Match[bytes] | None:
-        end = raw.find(_HEAD_END, 0, self._limits.header_bytes_max)
+        end = raw.find(_HEAD_END, 0, self._head_bytes_max)
         written = tuple(_find_names(raw, 0, end)) if end > 0 else ()
         layout = _find_layout(written) if len(written) <= self._limits.headers_max else None
         if layout is None:
@@ -98,7 +104,8 @@ class HeadParser:
         self._layout, self._start = layout, None
         layout.count_use()
         match = _compile_any(len(written))(raw, 0, end + len(_HEAD_END))
-        return match if match and _match_length(raw, match.start(layout.length_group)) else None
+        length_group = layout.names.index(b"content-length") + 2
+        return match if match and _match_length(raw, match.start(length_group)) else None
 
 
 def _has_simple_options(fields: Head) -> bool:
@@ -112,20 +119,22 @@ class _Layout:
     a pattern each. They share the field `divided`."""
 
     __slots__ = (
-        "_uses", "_written", "blank", "divided", "groups", "has_options", "length_group", "match", "match_rest",
-        "match_start", "names", "rest_groups", "separator",
+        "_uses", "_written", "blank", "divided", "has_ending", "has_options", "is_plain", "match", "match_rest",
+        "match_start", "names", "places", "rest_places", "separator",
     )  # fmt: skip
 
     def __init__(self, written: tuple[bytes, ...]) -> None:
         self._written, self._uses = written, 0
         self.names = tuple(name.lower() for name in written)
         self.has_options = b"expect" in self.names or b"connection" in self.names
+        self.is_plain = {ORIGIN, FETCH_SITE, VIEW}.isdisjoint(self.names)
         self.match = self.match_start = self.match_rest = _match_nothing
         self.blank = dict.fromkeys(self.names, b"")
-        self.groups = self.rest_groups = tuple(enumerate(self.names, 2))
-        """The number of each field's group in the pattern, with the field's name."""
-        self.length_group = next((group for group, name in self.groups if name == b"content-length"), 0)
+        self.places = self.rest_places = tuple(enumerate(self.names, 1))
+        """The place of each field's value among the groups of a match, with the field's name."""
         self.separator = self.divided = b""
+        self.has_ending = False
+        """Whether the rest is `cqs.api.request.ENDING`, and no field needs a check."""
 
     def count_use(self) -> None:
         self._uses += 1
@@ -139,7 +148,8 @@ class _Layout:
         if at < _START_FIELDS_MIN:
             self.match = _compile(_REQUEST_LINE, *lines, _EMPTY_LINE)
             return
-        self.divided, self.rest_groups = self.names[at], tuple(enumerate(self.names[at + 1 :], 2))
+        self.divided, self.rest_places = self.names[at], tuple(enumerate(self.names[at + 1 :], 1))
+        self.has_ending = self.names[at:] == ENDING and not self.has_options
         self.separator = b"\r\n%b:" % self._written[at]
         if self.divided == b"authorization":
             self.separator, values[at] = b"Signature=", rb"([!-~]*+)\r\n"
@@ -148,12 +158,10 @@ class _Layout:
 
 
 class _Start(msgspec.Struct, frozen=True, gc=False):
-    """Holds the start of a head. The later fields are among `fields`, with empty values. `value` is the
-    part of the divided field's value that it has."""
+    """Holds the start of a head. `fields` has all fields, with as much of their values as is in the start."""
 
     target: bytes
     fields: dict[bytes, bytes]
-    value: bytes
     raw: bytes
     size: int
 
@@ -164,7 +172,7 @@ def _parse_start(layout: _Layout, raw: bytes) -> _Start | None:
     if match is None:
         return None
     parts = match.groups()
-    return _Start(parts[0], dict(zip_longest(layout.names, parts[1:], fillvalue=b"")), parts[-1], raw, len(raw))
+    return _Start(parts[0], dict(zip_longest(layout.names, parts[1:], fillvalue=b"")), raw, len(raw))
 
 
 _match_nothing: _Match = re.compile(rb"(?!)").match

@@ -32,13 +32,12 @@ class _ErrorBody(msgspec.Struct, frozen=True, gc=False):
 
 
 class JsonCodec:
-    """Reads requests and writes replies in AWS JSON 1.0, the protocol of current SDKs. `is_query_mode` means that the
-    client set x-amzn-query-mode and understands statuses other than 400."""
+    """Reads requests and writes replies in AWS JSON 1.0, the protocol of current SDKs. Only a client that sets
+    x-amzn-query-mode understands statuses other than 400."""
 
     is_form = False
 
-    def __init__(self, *, is_query_mode: bool, by_target: Mapping[bytes, Operation] = BY_TARGET) -> None:
-        self._is_query_mode = is_query_mode
+    def __init__(self, by_target: Mapping[bytes, Operation] = BY_TARGET) -> None:
         self._by_target = by_target
 
     def read(self, request: Request, head: Head) -> tuple[Operation, Shape]:
@@ -65,8 +64,9 @@ class JsonCodec:
     def write_result(self, operation: Operation, output: Shape | None, request_id: str) -> Reply:
         return Reply(200, b"" if output is None else _encode(output), CONTENT_TYPE, request_id)
 
-    def write_error(self, entry: WireError, text: str, request_id: str) -> Reply:
-        is_own_status = self._is_query_mode or entry.is_http or not entry.is_sender
+    def write_error(self, entry: WireError, text: str, request_id: str, head: Head) -> Reply:
+        is_query_mode = head.get(b"x-amzn-query-mode", b"").lower() == b"true"
+        is_own_status = is_query_mode or entry.is_http or not entry.is_sender
         field = b"x-amzn-query-error", f"{entry.query_code};{entry.fault}".encode()
         body = _encode(_ErrorBody(type_=entry.json_type, message=text))
         return Reply(entry.status if is_own_status else 400, body, CONTENT_TYPE, request_id, (field,))

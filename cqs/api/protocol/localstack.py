@@ -64,7 +64,7 @@ class QueryPeekCodec:
             body = xml.encode(_ACTION, output, request_id)
         return _mark_truncated(self._build_reply(200, body, request_id), output)
 
-    def write_error(self, entry: WireError, text: str, request_id: str) -> Reply:
+    def write_error(self, entry: WireError, text: str, request_id: str, head: Head) -> Reply:
         if self._is_json:
             error = {"Type": entry.fault, "Code": entry.query_code, "Message": text}
             body = msgspec.json.encode({"ErrorResponse": {"Error": error, "RequestId": request_id}})
@@ -81,8 +81,8 @@ class JsonPeekCodec(JsonCodec):
     """Reads a ReceiveMessage in the JSON protocol as LocalStack's peek. `is_strict` means that every request is
     refused, as PeekMessages is."""
 
-    def __init__(self, *, is_query_mode: bool, is_strict: bool) -> None:
-        super().__init__(is_query_mode=is_query_mode)
+    def __init__(self, *, is_strict: bool) -> None:
+        super().__init__()
         self._is_strict = is_strict
 
     def read(self, request: Request, head: Head) -> tuple[Operation, Shape]:

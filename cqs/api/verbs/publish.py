@@ -7,8 +7,8 @@ from operator import attrgetter
 from cqs.api.actions import parameters
 from cqs.api.actions.message_attributes import TRACE_ID, find_trace_header, parse_value
 from cqs.api.actions.sns.lookup import find_topic
-from cqs.api.admission import name_target, weigh
-from cqs.api.call import LARGE_BYTES, PARKED, Call, Group, Outcome, Verb
+from cqs.api.admission import name_target
+from cqs.api.call import LARGE_BYTES, PARKED, Call, Group, Outcome, Verb, weigh
 from cqs.api.gate import authorize_request
 from cqs.api.invocations import read_attempt, read_invocation
 from cqs.api.peer_names import translate_arn
@@ -30,7 +30,7 @@ def divide(_: None, calls: list[Call]) -> list[Group[None]]:
     shared, groups = [], []
     for call in calls:
         if call.engine.tuning.is_retry_dedup_on:
-            call.call_id, call.attempt = read_attempt(call.head)
+            call.call_id, call.attempt = read_attempt(call.request, call.head)
         if is_fifo or call.attempt > 1 or len(call.request.body) > LARGE_BYTES:
             groups.append(Group(None, [call]))
         else:

@@ -41,7 +41,7 @@ def divide(queue: Queue, calls: list[Call]) -> list[Group[Queue]]:
     is_shared = not (is_pop or queue.is_single_delivery or queue.layout or has_attempt_id)
     for call in calls:
         if is_identified:
-            call.call_id, call.attempt = read_attempt(call.head)
+            call.call_id, call.attempt = read_attempt(call.request, call.head)
         if not is_shared or call.is_alone or call.attempt > 1 or call.waited_ms or HELD in call.head:
             alone.append(Group(queue, [call]))
         else:

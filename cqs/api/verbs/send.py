@@ -27,6 +27,7 @@ from cqs.shapes.batches import (
 from cqs.shapes.messages import SendMessageRequest, SendMessageResult
 from cqs.shapes.pools import SentEntry, SentResult
 
+_BACKSLASH = ord("\\")
 type _Entry = SendMessageRequest | SendMessageBatchRequestEntry
 
 
@@ -48,7 +49,7 @@ def divide(queue: Queue, calls: list[Call]) -> list[Group[Queue]]:
     shared, groups = [], []
     for call in calls:
         if is_identified:
-            call.call_id, call.attempt = read_attempt(call.head)
+            call.call_id, call.attempt = read_attempt(call.request, call.head)
         if may_wait or call.attempt > 1 or len(call.request.body) > LARGE_BYTES or (queue.pool and _has_key(call)):
             groups.append(Group(queue, [call]))
         else:
@@ -117,8 +118,12 @@ def _parse(call: Call, queue: Queue, entry: _Entry, identity: tuple[Invocation |
         trace_header = parse_trace_header(entry.message_system_attributes)
     elif TRACE_ID in call.head:
         trace_header = find_trace_header(call.head)
-    group, dedup_id, (invocation, md5) = entry.message_group_id, entry.message_deduplication_id, identity
-    return MessageInput(entry.message_body, attributes, delay_ms, trace_header, group, dedup_id, md5, invocation)
+    invocation, md5 = identity
+    is_printable = not (call.codec.is_form or _BACKSLASH in call.request.body)  # JSON escapes every control character.
+    return MessageInput(
+        entry.message_body, attributes, delay_ms, trace_header, entry.message_group_id, entry.message_deduplication_id,
+        md5, invocation, is_printable,
+    )  # fmt: skip
 
 
 def _read_batch(call: Call, queue: Queue) -> _Batch:

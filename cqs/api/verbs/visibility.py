@@ -24,7 +24,7 @@ def divide(queue: Queue, calls: list[Call]) -> list[Group[Queue]]:
     """Makes one group, apart from the retries. On a sharded queue each call is a group, since shards fail apart."""
     if calls[0].engine.tuning.is_retry_dedup_on:
         for call in calls:
-            call.call_id, call.attempt = read_attempt(call.head)
+            call.call_id, call.attempt = read_attempt(call.request, call.head)
     if queue.layout is not None:
         return [Group(queue, [call]) for call in calls]
     firsts, retries = [one for one in calls if one.attempt == 1], [one for one in calls if one.attempt > 1]

@@ -3,11 +3,15 @@
 from functools import partial
 
 import pytest
+from msgspec.structs import replace
 
+from benchmarks.boto_requests import build_request
 from cqs.api.http.framing import RequestHead
 from cqs.api.http.head_parser import USES_BEFORE_COMPILING, HeadParser
 from cqs.api.http.limits import HttpLimits
+from cqs.api.invocations import read_attempt
 from cqs.api.request import ALWAYS_CONNECTED, Request
+from cqs.client.signer import Keys
 
 HEAD = b"POST /000000000000/orders HTTP/1.1\r\nHost: a:1\r\nContent-Length:  12\r\nX-Empty:\r\n%b\r\n"
 
@@ -30,7 +34,7 @@ def test_fields_are_named_in_lower_case_and_lose_leading_spaces(parse):
     usual, other = HEAD % b"A:  c: d\r\n", HEAD % b"EXPECT:100-Continue\r\n"
 
     for head, more in [(usual, {b"a": b"c: d"}), (other, {b"expect": b"100-Continue"}), (usual, {b"a": b"c: d"})]:
-        parsed = RequestHead(b"POST", b"/000000000000/orders", fields | more, len(head), 12, head is other)
+        parsed = RequestHead(b"POST", b"/000000000000/orders", fields | more, len(head), 12, head is other, True)
         assert parse(head) == parse(head + b"\r\nB: body\r\n\r\n") == parsed
 
 
@@ -39,10 +43,12 @@ def test_a_small_request_that_is_whole_and_alone_is_returned_as_such(parse):
     fields = parse(head).fields
     large = head.replace(b"  12", b"20000")
 
-    whole = Request(b"POST", b"/000000000000/orders", (), body, "10.0.0.1", ALWAYS_CONNECTED, fields, is_secure=True)
+    whole = Request(b"POST", b"/000000000000/orders", (), body, "10.0.0.1", ALWAYS_CONNECTED, fields, True, True)
     assert parse(head + body) == whole
     assert parse(head + body[:-1]) == parse(head + body + b"P") == parse(head)
     assert parse(large + b"x" * 20_000) == parse(large)
+    for name in (b"Origin", b"Sec-Fetch-Site", b"X-CQS-View"):
+        assert not parse(HEAD % b"%b: b\r\n" % name + body).is_plain
 
 
 def test_a_head_must_be_complete_and_within_the_limits(parse):
@@ -96,6 +102,22 @@ def test_a_known_start_changes_nothing_in_what_a_head_means(varying):
         assert parse(usual) == first[0]
         assert parse(head) == build_parse()(head), head
     assert first[-1] == first[0] and list(first[-1].fields) == list(first[0].fields)
+
+
+def test_requests_of_boto3_share_their_head_and_lose_nothing():
+    def read(parse, raw):
+        parsed = parse(raw)
+        return replace(parsed, head=parsed.complete_head(), ending=()) if isinstance(parsed, Request) else parsed
+
+    usual, parse = build_request("PurgeQueue", Keys("key", "secret")), build_parse()
+    *_, one, other = [parse(usual) for _ in range(USES_BEFORE_COMPILING + 3)]
+
+    assert one.head is other.head and read_attempt(one, one.head) == (one.complete_head()[b"amz-sdk-invocation-id"], 1)
+    for at in range(len(usual)):
+        for byte in (b"", b"1", b" ", b"\n", b"\0"):
+            changed = usual[:at] + byte + usual[at + 1 :]
+            assert parse(usual) and parse(usual).ending
+            assert read(parse, changed) == read(build_parse(), changed), changed
 
 
 @pytest.mark.parametrize("head", [b"\r\n\r\n", b"POST / HTTP/1.1\r\n\r\n", b"POST / HTTP/1.1\r\nHost: a\r\n\r\n"])
