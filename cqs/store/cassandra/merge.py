@@ -7,8 +7,8 @@ Each partition has a cursor, and the cursors that are furthest behind take the n
     a lookup   The ranges are single messages between gaps. One query finds 25 of them.
     a page     Any other range is read in pages.
 
-Cassandra passes over the bodies on its disk even if they are not selected. So unless the bodies are known to be small, a
-partition's pages begin small, and grow only while they come quickly. A merge holds at most two pages of each.
+Cassandra passes over the bodies on its disk even if they are not selected. So unless the bodies are known to be small,
+a partition's pages begin small, and grow only while they come quickly. A merge holds at most two pages of each.
 """
 
 import asyncio
