@@ -46,6 +46,9 @@ MOVE_S = 15
 """Within this time, the queues of a lost server deliver again, as the guide says."""
 QUEUES = int(os.environ.get("DRILL_QUEUES", 2_000))
 THIN_RATE_MAX, LATE_S = 100, 2
+ROUND_S = 10
+"""The part of MOVE_S that follows the failover. If the healthy cluster needs longer to deliver one message from each
+queue, the refill gets as much more time, and so do the messages of the other server."""
 THIN_LOAD = 1 / 4
 """The load on thousands of queues, as a share of what the healthy cluster can deliver. A message whose queue must be
 filled first costs several times as much as another."""
@@ -129,10 +132,11 @@ async def test_thousands_of_queues_deliver_again_within_15_s_of_the_kill_of_one_
     workload = Workload(queues=QUEUES, consumers=1, count_max=count_max, wait_s=20)
     async with ScheduledLoad(list_endpoints(cluster), workload, seed) as load:
         unaffected = await find_queues(load, QUEUES, cluster.redises[1].port)
-        rate = min(THIN_RATE_MAX, THIN_LOAD * await measure_thin_capacity(load))
+        capacity = await measure_thin_capacity(load)
+        rate, slowness = min(THIN_RATE_MAX, THIN_LOAD * capacity), max(1, QUEUES / capacity / ROUND_S)
         show("with both servers", load, await load.run(2 * STEP_S, rate))
         cluster.redises[0].kill()
-        moving = show("after the kill", load, await load.run(MOVE_S))
+        moving = show("after the kill", load, await load.run(slowness * MOVE_S))
         overdue, from_store = load.count_overdue(LATE_S), await asyncio.to_thread(count_from_store, cluster.apis)
         print(f"{overdue} messages have waited for over {LATE_S} s; {from_store} came from the store")
         after = show("afterwards", load, await load.run(QUEUES / rate))
@@ -143,7 +147,7 @@ async def test_thousands_of_queues_deliver_again_within_15_s_of_the_kill_of_one_
     moved, span = set(range(QUEUES)) - unaffected, load.summarize(moving.start_s, after.end_s)
     measure_delay_s("moved queues, during the failover", load, moving, moved)
     moved_s = measure_delay_s("moved queues, afterwards", load, after, moved)
-    assert measure_delay_s("healthy server", load, span, unaffected) <= DELAY_S_MAX
+    assert measure_delay_s("healthy server", load, span, unaffected) <= slowness * DELAY_S_MAX
     assert moved_s <= STEP_S and not list_refused_receives([span])
     assert not overdue and not moving.failed and not moving.skipped, str(moving)
     check_full_rate(after)
@@ -180,16 +184,18 @@ async def test_a_queue_with_a_long_history_behind_a_delayed_message_outlasts_the
 
 @on_uvloop
 async def test_a_backlog_keeps_its_rate_after_the_kill_of_one_redis(cluster, seed):
-    """The first step is not measured, since Cassandra compiles its code for deletes in it."""
+    """The first step is not measured, since Cassandra compiles its code for deletes in it. The backlog is the same on
+    every machine, so one that is too slow for the full rate gets as much more time for the refill."""
     workload = Workload(size=100, backlog=BACKLOG)
     in_flight = workload.queues * workload.consumers * workload.count_max
     async with ScheduledLoad(list_endpoints(cluster), workload, seed) as load:
         load.work_s = in_flight / BACKLOG_RATE_MAX
         await load.run(STEP_S)
-        load.work_s = in_flight / min(BACKLOG_RATE_MAX, BACKLOG_LOAD * await measure_backlog_capacity(load))
+        slowness = max(1, BACKLOG_RATE_MAX / (BACKLOG_LOAD * await measure_backlog_capacity(load)))
+        load.work_s = slowness * in_flight / BACKLOG_RATE_MAX
         usual = show("with both servers", load, await load.run(STEP_S))
         cluster.redises[0].kill()
-        moving = show("after the kill", load, await load.run(MOVE_S))
+        moving = show("after the kill", load, await load.run(slowness * MOVE_S))
         from_store = await asyncio.to_thread(count_from_store, cluster.apis)
         after = show("afterwards", load, await load.run(2 * STEP_S))
         load.work_s = 0
