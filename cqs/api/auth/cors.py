@@ -21,7 +21,6 @@ from urllib.parse import urlsplit
 from cqs.api.errors import HostRefused, OriginRefused
 from cqs.api.request import FETCH_SITE, ORIGIN, Head, Headers
 
-"""The header fields by which browsers tell of a page. A POST that has neither needs no check."""
 LOCAL = ("http://localhost:*", "http://127.0.0.1:*", "http://[::1]:*")
 _PORT = re.compile(rb":[0-9]*\Z")
 _PRIVATE_NAME = re.compile(
