@@ -170,13 +170,14 @@ class WriterProcess:
 
 
 def _flatten(job: Job) -> tuple[object, ...]:
-    """Returns the job as `cqs.store.sqlite.writing` reads it. An address is too large for a number of msgpack."""
+    """Returns the job as `cqs.store.sqlite.writing` reads it. An address is too large for a number of msgpack. A body
+    beyond ASCII is given as bytes: msgspec would attach a copy in UTF-8 to the string that the cache keeps."""
     if type(job) is Append:
         parts = [
             (storage_id, [
-                (one.address.to_bytes(16), one.body, one.sent_ms, one.visible_ms, one.sender_id, one.attributes,
-                 one.trace_header, one.group, one.dedup_id, one.sequence, one.moved_id, b"", one.source_arn,
-                 one.earlier_receives, one.earlier_first_ms, one.arrived_ms)
+                (one.address.to_bytes(16), one.body if one.body.isascii() else one.body.encode(), one.sent_ms,
+                 one.visible_ms, one.sender_id, one.attributes, one.trace_header, one.group, one.dedup_id, one.sequence,
+                 one.moved_id, b"", one.source_arn, one.earlier_receives, one.earlier_first_ms, one.arrived_ms)
                 for one in messages
             ])
             for storage_id, messages in job.parts

@@ -76,10 +76,11 @@ def _restore_job(flat: list[Any]) -> Job:
 
 
 def _restore_message(
-    address: bytes, body: str, sent_ms: int, visible_ms: int, sender_id: str, attributes: list[Any], *rest: Any
+    address: bytes, body: str | bytes, sent_ms: int, visible_ms: int, sender_id: str, attributes: list[Any], *rest: Any
 ) -> Message:
     restored = tuple([Attribute(**one) for one in attributes])
-    return Message(int.from_bytes(address), body, sent_ms, visible_ms, sender_id, restored, *rest)
+    text = body.decode() if isinstance(body, bytes) else body
+    return Message(int.from_bytes(address), text, sent_ms, visible_ms, sender_id, restored, *rest)
 
 
 def _bind_quickly() -> None:

@@ -192,6 +192,17 @@ async def test_a_message_that_is_no_text_fails_alone(store, queue, make):
     assert await held(store, queue) == [good.address]
 
 
+@pytest.mark.parametrize("character", ["é", "漢", "😀"])
+async def test_storing_a_body_beyond_ascii_does_not_enlarge_it_in_memory(store, queue, make, character):
+    message = make.message(character * 1_000)
+    size = sys.getsizeof(message.body)
+
+    await store.append(queue, [message])
+
+    assert sys.getsizeof(message.body) == size
+    assert [one.body for one in await store.read(queue, [message.address])] == [message.body]
+
+
 def test_an_error_with_a_text_of_its_own_making_survives_the_way_back():
     error = pickle.loads(pickle.dumps(DataInUse("/data", "1")))
 
