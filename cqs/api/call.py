@@ -112,11 +112,12 @@ def weigh(calls: Sequence[Call]) -> int:
     if action.admission == "page":
         return PEEK_BYTES
     member = "publish_batch_request_entries" if action.name == "PublishBatch" else "entries"
-    is_batch = member in calls[0].given.__struct_fields__
+    count = len(calls)
+    if hasattr(calls[0].given, member):
+        count = sum([min(len(getattr(call.given, member) or ()), limits.BATCH_ENTRIES_MAX) or 1 for call in calls])
     for call in calls:
-        count = min(len(getattr(call.given, member) or ()), limits.BATCH_ENTRIES_MAX) or 1 if is_batch else 1
-        size += len(call.request.body) + count * ENTRY_BYTES
-    return size
+        size += len(call.request.body)
+    return size + count * ENTRY_BYTES
 
 
 class Group[Target](msgspec.Struct, gc=False):

@@ -21,11 +21,11 @@ from cqs.api.call import LARGE_BYTES, PARKED, Call, Outcome
 from cqs.api.error_replies import ErrorReplies
 from cqs.api.errors import MethodNotAllowed
 from cqs.api.executor import Executor
-from cqs.api.families import negotiate
+from cqs.api.families import JSON_CODECS, SQS, Family, negotiate
 from cqs.api.http.memory_budget import UNCOUNTED_BYTES
-from cqs.api.protocol.codec import read_large
+from cqs.api.protocol.codec import Codec, read_large
 from cqs.api.replies import Handover, Replies
-from cqs.api.request import Reply, Request, RequestIds, await_reply, index_headers
+from cqs.api.request import Head, Reply, Request, RequestIds, await_reply, index_headers
 from cqs.api.urls import BaseUrls
 from cqs.auth.credentials import KeysOutdated
 from cqs.errors import MissingAuthenticationToken, NotServing, RequestThrottled
@@ -100,6 +100,7 @@ class Dispatcher:
         self.admission = admission = admission or Admission()
         self._base_urls, self._proxies = base_urls, proxies or Proxies()
         self._catch_up, self._successor, self._is_strict = catch_up, successor, is_strict
+        self._json: tuple[Family, Codec] = SQS, JSON_CODECS[is_strict]
         self._exclusion = engine.cluster.membership.exclusion
         refusals = RefusalLog(engine.clock, engine.accounts, self._proxies, base_urls.public_url)
         errors = ErrorReplies(engine.clock, admission, refusals)
@@ -119,21 +120,26 @@ class Dispatcher:
     def submit(self, request: Request) -> None:
         """Serves a request, and calls `answer` of its client once, perhaps before it returns. There is no answer if the
         client's `run` is cancelled. Never raises."""
-        call = self._open_call(request)
+        caller, executor, started_ns = _ANONYMOUS, self.executor, self.executor.turn_ns or perf_counter_ns()
+        head = index_headers(request.headers) if request.head is None else request.head
+        family, codec = self._json if request.is_json else negotiate(request, head, self._is_strict)
         try:
-            if not request.is_plain and self._screen(call):
+            if not request.is_plain and self._screen(request, head):
                 return
-            self._authenticate(call)
-            if len(request.body) > LARGE_BYTES or call.caller is _ANONYMOUS:
-                self.executor.start(call, self._decode_later(call))
+            caller = self._authenticate(request, head, family, codec)
+            if len(request.body) > LARGE_BYTES or caller is _ANONYMOUS:
+                executor.start(call := self._open_call(request, caller, started_ns), self._decode(call))
                 return
-            call.operation, call.given = call.codec.read(request, call.head)
-            call.action = call.operation.name
-            self.executor.add(call)
+            operation, given = codec.read(request, head)
+            call = Call(
+                self.engine, self.access, self._base_urls, operation.name, caller, head, request.client, request,
+                self._proxies, None, executor, family, codec, started_ns, operation, given,
+            )  # fmt: skip
+            executor.add(call)
         except KeysOutdated:
-            self.executor.start(call, self._authenticate_later(call))
+            executor.start(call := self._open_call(request, caller, started_ns), self._authenticate_later(call))
         except Exception as error:
-            self.replies.fail(call, error)
+            self.replies.fail(self._open_call(request, caller, started_ns), error)
 
     def dispatch(self, request: Request) -> Awaitable[Reply]:
         """Serves a request as `submit` does, but returns the reply instead of giving it to the client."""
@@ -141,53 +147,52 @@ class Dispatcher:
 
     def reject(self, error: Exception, request: Request) -> Reply:
         """Returns the reply to a request that the HTTP server did not read to its end."""
-        return self.replies.refuse(self._open_call(request), error)
+        return self.replies.refuse(self._open_call(request, _ANONYMOUS, perf_counter_ns()), error)
 
-    def _open_call(self, request: Request) -> Call:
+    def _open_call(self, request: Request, caller: Caller, started_ns: int) -> Call:
+        """Returns the call of a request that is not decoded."""
         head = index_headers(request.headers) if request.head is None else request.head
         family, codec = negotiate(request, head, self._is_strict)
-        executor, client = self.executor, request.client
         return Call(
-            self.engine, self.access, self._base_urls, "", _ANONYMOUS, head, client, request, self._proxies, None,
-            executor, family, codec, executor.turn_ns or perf_counter_ns(),
+            self.engine, self.access, self._base_urls, "", caller, head, request.client, request, self._proxies, None,
+            self.executor, family, codec, started_ns,
         )  # fmt: skip
 
-    def _screen(self, call: Call) -> bool:
+    def _screen(self, request: Request, head: Head) -> bool:
         """Checks the request's method, and its origin if a web page may have sent it. Returns whether it is a browser's
         preflight request, which is then answered."""
-        method = call.request.method
-        self.origins.check(call.head, method)
-        if method == b"OPTIONS":
-            self.replies.answer_preflight(call)
-        elif method not in (b"POST", b"GET"):
+        self.origins.check(head, request.method)
+        if request.method == b"OPTIONS":
+            self.replies.answer_preflight(self._open_call(request, _ANONYMOUS, perf_counter_ns()))
+        elif request.method not in (b"POST", b"GET"):
             raise MethodNotAllowed
-        return method == b"OPTIONS"
+        return request.method == b"OPTIONS"
 
-    def _authenticate(self, call: Call) -> None:
-        """Runs the checks that need no decoded body: whether this server serves, the signature and the rate limit. Sets
-        the call's caller."""
+    def _authenticate(self, request: Request, head: Head, family: Family, codec: Codec) -> Caller:
+        """Runs the checks that need no decoded body: whether this server serves, the signature and the rate limit."""
         if self._successor is not None:
             if refusal := self._successor.explain_refusal(self):
                 raise NotServing(refusal)
         elif self._exclusion.may_refuse and (refusal := self._exclusion.refusal):
             raise NotServing(refusal)
         try:
-            call.caller = self.access.authenticate(call.request, call.head, call.family.signing_name)
+            caller = self.access.authenticate(request, head, family.signing_name)
         except MissingAuthenticationToken:
-            is_small = len(call.request.body) <= UNCOUNTED_BYTES
-            named = ACTIONS.get(call.codec.find_action(call.request, call.head)) if is_small else None
+            named = ACTIONS.get(codec.find_action(request, head)) if len(request.body) <= UNCOUNTED_BYTES else None
             if named is None or named.resource != "token":
                 raise
+            caller = _ANONYMOUS
         if self.rate_limiter is not None:
-            self.rate_limiter.check(call.caller)
+            self.rate_limiter.check(caller)
+        return caller
 
     async def _authenticate_later(self, call: Call) -> Outcome:
         await self._catch_up()
-        self._authenticate(call)
-        return await self._decode_later(call)
+        call.caller = self._authenticate(call.request, call.head, call.family, call.codec)
+        return await self._decode(call)
 
-    async def _decode_later(self, call: Call) -> Outcome:
-        """Decodes a call of any size or caller."""
+    async def _decode(self, call: Call) -> Outcome:
+        """Decodes a call of any size or caller, and gives it to the executor."""
         call.operation, call.given = await read_large(call.codec, call.request, call.head)
         call.action = call.operation.name
         if call.caller is _ANONYMOUS and call.operation.action.resource != "token":  # The request named two actions.

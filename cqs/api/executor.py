@@ -38,6 +38,7 @@ from cqs.util.aio import run_eagerly
 
 SENDS_MAX = 64
 """A turn takes no further group of sends once it has this many messages. A batch counts as full."""
+_OPEN = Mode.OPEN
 
 
 class Executor:
@@ -147,7 +148,7 @@ class Executor:
         access, caller, action = first.access, first.caller, first.action
         try:
             access.authorize_call(caller, action)
-            name = urls.resolve_name(first.given.queue_url, caller.account, access.mode is Mode.OPEN)
+            name = urls.resolve_name(first.given.queue_url, caller.account, access.mode is _OPEN)
             queue = first.engine.registry.find(name)
             if not queue.settings.policy:
                 access.authorize(caller, action, queue)

@@ -9,16 +9,16 @@ from cqs.api.errors import WireError, to_sns_error, to_wire_error
 from cqs.api.operations import BY_TARGET, EXTENDED, TARGET_PREFIX
 from cqs.api.protocol.codec import Codec
 from cqs.api.protocol.elasticmq import StatisticsCodec, is_for_statistics
-from cqs.api.protocol.json import CONTENT_TYPE, JsonCodec
+from cqs.api.protocol.json import JsonCodec
 from cqs.api.protocol.localstack import JsonPeekCodec, QueryPeekCodec, is_for_peek
 from cqs.api.protocol.query import QueryCodec
 from cqs.api.protocol.sns import SnsCodec, find_word, is_for_sns
 from cqs.api.protocol.sts import StsCodec, is_for_sts
-from cqs.api.request import Head, Request
+from cqs.api.request import JSON_TYPE, Head, Request
 from cqs.errors import SqsError
 
-_TARGET, _JSON_TYPE = TARGET_PREFIX.encode(), CONTENT_TYPE.encode()
-_JSON = {False: JsonCodec(EXTENDED), True: JsonCodec(BY_TARGET)}
+_TARGET = TARGET_PREFIX.encode()
+JSON_CODECS = {False: JsonCodec(EXTENDED), True: JsonCodec(BY_TARGET)}
 """By whether the server is strict."""
 _QUERY, _QUERY_AS_JSON = QueryCodec(is_json=False), QueryCodec(is_json=True)
 _STATISTICS = StatisticsCodec()
@@ -52,7 +52,7 @@ def _find_sqs_codec(request: Request, head: Head, is_strict: bool) -> Codec | No
     if request.method == b"POST" and (
         content_type.startswith(b"application/x-amz-json") or _has_json_target(head, content_type)
     ):
-        return JsonPeekCodec(is_strict=is_strict) if is_peek else _JSON[is_strict]
+        return JsonPeekCodec(is_strict=is_strict) if is_peek else JSON_CODECS[is_strict]
     if is_peek:
         return QueryPeekCodec(is_json=_accepts_json(head), is_strict=is_strict)
     return _STATISTICS if request.method == b"GET" and is_for_statistics(request) else None
@@ -117,8 +117,8 @@ DEFAULT = SQS
 def negotiate(request: Request, head: Head, is_strict: bool) -> tuple[Family, Codec]:
     """Returns the API that a request is for, and the codec of its protocol. A request that no family recognizes is read
     as a form for SQS."""
-    if head.get(b"content-type") == _JSON_TYPE and request.target == b"/" and request.method == b"POST":
-        return SQS, _JSON[is_strict]
+    if head.get(b"content-type") == JSON_TYPE and request.target == b"/" and request.method == b"POST":
+        return SQS, JSON_CODECS[is_strict]
     for family in FAMILIES:
         codec = family.find_codec(request, head, is_strict)
         if codec is not None:

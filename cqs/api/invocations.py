@@ -15,6 +15,7 @@ a preimage, not a collision.
 import re
 from collections.abc import Sequence
 from functools import lru_cache
+from typing import Any
 
 import msgspec
 
@@ -41,16 +42,14 @@ _INDEXES = [bytes([index]) for index in range(256)]
 def read_attempt(request: Request, head: Head) -> tuple[bytes, int]:
     """Returns the call's id, or b"" if it has none, and the attempt's number from 1. A call that gives no number is a
     first attempt."""
-    if request.ending:
-        _, call_id, numbering, _ = request.ending
-    else:
-        call_id, numbering = head.get(b"amz-sdk-invocation-id", b""), head.get(b"amz-sdk-request", b"")
-    if not call_id:
+    if request.call_id:
+        return request.call_id, 1
+    if not (call_id := head.get(b"amz-sdk-invocation-id")):
         if not (call_id := head.get(b"aws-sdk-invocation-id", b"")):
             return b"", 1
         if retries := _match_retries(head.get(b"aws-sdk-retry", b"")):
             return call_id, min(int(retries[1]) + 1, ATTEMPT_MAX)
-    mark, attempt = _parse_attempt(numbering, head.get(b"user-agent"))
+    mark, attempt = parse_attempt(head.get(b"amz-sdk-request"), head.get(b"user-agent"))
     return mark + call_id, attempt
 
 
@@ -64,19 +63,21 @@ def read_invocation(request: Request, head: Head, caller: Caller) -> Invocation 
     return Invocation(key, attempt)
 
 
-def identify_receives(
-    request: Request, call_ids: Sequence[bytes], caller: Caller, attempt: int = 1
-) -> Sequence[Invocation | None]:
-    """Returns the identity of each of a caller's equal receives that has an id. Their keys are only cached, so they may
-    be longer than others: one digest of what the calls share is followed by each call's id."""
-    if not any(call_ids):
-        return [None] * len(call_ids)
+def digest_receive(request: Request, caller: Caller) -> bytes:
+    """Returns what the keys of a caller's equal receives begin with. These keys are only cached, so they may be longer
+    than others: the digest is followed by each call's id."""
     digest = _digest_cached if len(request.body) + len(request.target) <= _CACHED_BYTES_MAX else _digest
-    shared = digest((caller.account, caller.user_id, request.target, request.body))
-    return [
-        Invocation(shared + (one if len(one) <= _UUID_LENGTH else _digest(one)), attempt) if one else None
-        for one in call_ids
-    ]
+    return digest((caller.account, caller.user_id, request.target, request.body))
+
+
+def identify_receive(request: Request, head: Head, shared: bytes) -> Invocation | None:
+    """Returns the identity of a receive whose `digest_receive` is `shared`, or None if it has no id."""
+    if request.call_id:
+        return Invocation(shared + request.call_id, 1)
+    call_id, attempt = read_attempt(request, head)
+    if not call_id:
+        return None
+    return Invocation(shared + (call_id if len(call_id) <= _UUID_LENGTH else _digest(call_id)), attempt)
 
 
 def _digest(value: object) -> bytes:
@@ -100,20 +101,21 @@ def identify_messages(
     valid Unicode. The answer needs that MD5 anyway, so the key covers it in place of the body."""
     if not call_id:
         return [(None, b"")] * len(entries)
-    digest, contents = new_md5(), []
+    contents: list[list[Any]] = []  # Lists are encoded as tuples are, but faster.
     try:
         for entry in entries:
-            options = (
+            digest = new_md5()
+            digest.update(entry.message_body.encode())
+            options = [
                 entry.delay_seconds,
                 entry.message_attributes,
                 entry.message_system_attributes,
                 entry.message_deduplication_id,
                 entry.message_group_id,
-            )
-            of_body = new_md5()
-            of_body.update(entry.message_body.encode())
-            contents.append((of_body.digest(), options))
-        digest.update(_encode((call_id, caller.account, caller.user_id, queue_uid, contents)))
+            ]
+            contents.append([digest.digest(), options])
+        digest = new_md5()
+        digest.update(_encode([call_id, caller.account, caller.user_id, queue_uid, contents]))
     except UnicodeEncodeError:
         return [(None, b"")] * len(entries)
     key = digest.digest()
@@ -124,7 +126,7 @@ def identify_messages(
 
 
 @lru_cache(128)
-def _parse_attempt(numbering: bytes, agent: bytes | None) -> tuple[bytes, int]:
+def parse_attempt(numbering: bytes | None, agent: bytes | None) -> tuple[bytes, int]:
     """Returns what stands before the call's id, and the attempt's number from 1."""
     if not numbering:
         return b"", 1

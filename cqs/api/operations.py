@@ -8,7 +8,7 @@ behaves as on AWS.
 """
 
 from collections.abc import Awaitable, Callable, Mapping
-from functools import cached_property, wraps
+from functools import cached_property, lru_cache, wraps
 from typing import Any, get_type_hints
 
 import msgspec
@@ -44,6 +44,7 @@ from cqs.shapes.topics import PublishBatchInput, PublishBatchResponse, PublishIn
 from cqs.shapes.visibility import ChangeMessageVisibilityRequest
 
 TARGET_PREFIX = "AmazonSQS."
+_REMEMBERED_MAX, _REMEMBERED_BYTES_MAX = 1_024, 1_024
 Act = Callable[[Any, Any], Awaitable[Shape | None]]
 
 
@@ -57,9 +58,14 @@ class Operation(msgspec.Struct, frozen=True, dict=True):
     act: Act | Verb
 
     @cached_property
-    def decoder(self) -> msgspec.json.Decoder[Shape]:
-        """Decodes its input from JSON, and reads `5.0` and `"5"` as 5."""
-        return msgspec.json.Decoder(self.input, strict=False)
+    def decode(self) -> Callable[[bytes], Shape]:
+        """Decodes its input from JSON, and reads `5.0` and `"5"` as 5. A consumer sends the same receive again and
+        again, so short ones are remembered."""
+        decode = msgspec.json.Decoder(self.input, strict=False).decode
+        if self.action.admission != "poll":
+            return decode
+        remembered = lru_cache(_REMEMBERED_MAX)(decode)
+        return lambda body: remembered(body) if len(body) <= _REMEMBERED_BYTES_MAX else decode(body)
 
 
 def name_action(act: Act) -> str:

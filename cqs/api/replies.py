@@ -75,7 +75,7 @@ class Replies:
                 reply.undelivered = call.give_back
             elif call.held_up_by is not None:
                 self._report_held_up(call, call.held_up_by, reply)
-            if len(reply.body) > SLICE_BYTES:
+            if outcome is not None and len(reply.body) > SLICE_BYTES:
                 self._hold(call, len(reply.body))
             if self._is_logging or not call.request.is_plain:
                 if VIEW in call.head and self._view is not None:

@@ -26,8 +26,7 @@ VIEW = b"x-cqs-view"
 """The header by which a client asks for the version of the cluster's list of nodes."""
 ORIGIN, FETCH_SITE = b"origin", b"sec-fetch-site"
 """The headers by which a browser tells which page sends a request."""
-ENDING = b"authorization", b"amz-sdk-invocation-id", b"amz-sdk-request", b"content-length"
-"""The last fields of the requests of boto3 and the AWS CLI. All that precedes the signature repeats."""
+JSON_TYPE = b"application/x-amz-json-1.0"
 
 Headers = Sequence[tuple[bytes, bytes]]
 Head = Mapping[bytes, bytes]
@@ -96,18 +95,20 @@ class Request(msgspec.Struct, frozen=True, gc=False):
     """Whether this connection uses TLS."""
     is_plain: bool = False
     """Whether it is known to be a POST without ORIGIN, FETCH_SITE and VIEW, as the requests of SDKs are."""
-    ending: tuple[bytes, ...] = ()
-    """The signature and the values of the other ENDING fields, if its head ends with them. `head` then lacks these
-    values, and is shared with the client's other requests."""
+    signature: bytes = b""
+    call_id: bytes = b""
+    """If these two are set, it is a first attempt, and shares `head` with the client's others. That then lacks them and
+    the length: the end of Authorization, and the values of amz-sdk-invocation-id and Content-Length."""
+    is_json: bool = False
+    """Whether it is known to be a POST to "/" with the content type of AWS JSON 1.0."""
 
     def complete_head(self) -> Head | None:
-        """Returns `head` with the values of `ending`."""
-        if not self.ending or self.head is None:
+        """Returns `head` with all its values."""
+        if not self.signature or self.head is None:
             return self.head
-        signature, call_id, numbering, length = self.ending
         head = dict(self.head)
-        head[b"authorization"] += signature
-        head[b"amz-sdk-invocation-id"], head[b"amz-sdk-request"], head[b"content-length"] = call_id, numbering, length
+        head[b"authorization"] += self.signature
+        head[b"amz-sdk-invocation-id"], head[b"content-length"] = self.call_id, b"%d" % len(self.body)
         return head
 
 

@@ -90,11 +90,12 @@ def texts_of(addresses: Iterable[int]) -> list[str]:
     texts = []
     first, middle, last, following = "", 0, "", -1
     for address in addresses:
-        if address == following and middle < _MIDDLE_MASK:
+        if address == following and middle < _PARTS_MAX - 1:
             middle += 1
+            texts.append(f"{first}{_MIDDLES[middle]}{last}")
         else:
             first, middle, last = _first(address >> 74), address >> 60 & _MIDDLE_MASK, _last(address & _TAIL_MASK)
-        texts.append(f"{first}{_middle(middle)}{last}")
+            texts.append(f"{first}{_middle(middle)}{last}")
         following = address + _STEP
     return texts
 
@@ -110,13 +111,8 @@ def joined_texts(addresses: Sequence[int], separator: str) -> str:
             runs += texts_of(addresses[start:end])
         else:
             first, last = _first(address >> 74), _last(address & _TAIL_MASK)
-            runs.append(first + f"{last}{separator}{first}".join(_middles(middle, count)) + last)
+            runs.append(first + f"{last}{separator}{first}".join(_MIDDLES[middle : middle + count]) + last)
     return separator.join(runs)
-
-
-@lru_cache(_PARTS_MAX)
-def _middles(start: int, count: int) -> tuple[str, ...]:
-    return tuple(map(_middle, range(start, start + count)))
 
 
 @lru_cache(_PARTS_MAX)
@@ -128,6 +124,9 @@ def _first(number: int) -> str:
 @lru_cache(_PARTS_MAX)
 def _middle(number: int) -> str:
     return f"{number >> 2:03x}-{'89ab'[number & 3]}"
+
+
+_MIDDLES = tuple(map(_middle, range(_PARTS_MAX)))
 
 
 @lru_cache(_PARTS_MAX)

@@ -15,6 +15,7 @@ not verify and parse them; a handle that it has forgotten, or never knew, reads 
 
 import hashlib
 import hmac
+import struct
 from binascii import Error, a2b_base64, b2a_base64
 
 import msgspec
@@ -29,6 +30,7 @@ _MAC_BYTES = 10
 _NUMBERS_START_MS = 1_577_836_800_000
 _NUMBERS_PER_MS = 4_096
 _BYTES = 16 + 6 + 7 + 6 + _MAC_BYTES
+_pack = struct.Struct("16s6s7s6s").pack
 TEXT_LENGTH = _BYTES // 3 * 4
 
 
@@ -59,11 +61,14 @@ class Receipts:
     def __init__(self, key: bytes) -> None:
         self._start_mac = hashlib.blake2b(key=key, digest_size=_MAC_BYTES).copy
         self._written: dict[str, Receipt] = {}
+        self._last, self._uid, self._time = Receipt(0, 0, 0, 0), bytes(6), bytes(6)
+        """A recent receipt, with its shard and its time as bytes. The receipts of one take share them."""
 
     def write(self, receipt: Receipt) -> str:
         """Returns the receipt's handle, which is always the same for the same receipt."""
-        address, uid = receipt.address.to_bytes(16), receipt.queue_uid.to_bytes(6)
-        plain = b"".join((address, uid, receipt.receive_number.to_bytes(7), receipt.received_ms.to_bytes(6)))
+        if receipt.received_ms is not self._last.received_ms or receipt.queue_uid is not self._last.queue_uid:
+            self._last, self._uid, self._time = receipt, receipt.queue_uid.to_bytes(6), receipt.received_ms.to_bytes(6)
+        plain = _pack(receipt.address.to_bytes(16), self._uid, receipt.receive_number.to_bytes(7), self._time)
         mac = self._start_mac()
         mac.update(plain)
         handle = b2a_base64(plain + mac.digest(), newline=False).decode()

@@ -176,9 +176,9 @@ def _hand_out(
         shares = list(map(by_turn.get, range(count)))
     if deliveries:
         engine.metrics.unserved.by_uid.pop(queue.uid, None)
-    for index, share in enumerate(shares):
-        one = receivers[index]
-        if share is None:
+    left = iter(shares)
+    for one in receivers:
+        if (share := next(left)) is None:
             one.resume()
         elif one.wait is not None:
             if share:

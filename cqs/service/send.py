@@ -318,13 +318,14 @@ def _as_duplicate(sent: Sent, first: Message) -> Sent:
 def _build_messages(
     settings: Settings, inputs: Sequence[MessageInput], addresses: Sequence[int], sender_id: str, now_ms: int
 ) -> list[Message]:
-    messages, is_fifo, is_encrypted = [], settings.is_fifo, settings.asks_for_encryption
-    for index, given in enumerate(inputs):
+    messages: list[Message] = []
+    is_fifo, is_encrypted = settings.is_fifo, settings.asks_for_encryption
+    for given in inputs:
         delay_ms = settings.delay_ms if is_fifo or given.delay_ms is None else given.delay_ms
         visible_ms = now_ms + delay_ms if delay_ms else 0
         dedup_id = message_rules.dedup_id_of(given, settings) if is_fifo else None
         message = Message(
-            addresses[index],
+            addresses[len(messages)],
             given.body,
             now_ms,
             visible_ms,
@@ -344,16 +345,16 @@ def _build_messages(
 def _build_results(messages: Sequence[Message], addresses: Sequence[int], sequences: Sequence[int]) -> list[Sent]:
     """Builds the answer for the sender of each message. A FIFO message that is a duplicate is answered with the address
     and the sequence of the first."""
-    message_ids = texts_of(addresses)
+    message_ids, numbers = iter(texts_of(addresses)), iter(sequences)
     return [
         Sent(
-            message_ids[index],
+            next(message_ids),
             message.md5.hex(),
             digests.of_attributes(message.attributes) if message.attributes else "",
             _md5_of_trace(message.trace_header) if message.trace_header else "",
-            sequences[index],
+            next(numbers),
         )
-        for index, message in enumerate(messages)
+        for message in messages
     ]
 
 

@@ -40,6 +40,7 @@ MATCHES_MAX = 16
 """A key with more records than this is not that of one call."""
 REREAD_S = 1.0
 _RECORD = struct.Struct(">16sQHBB16s")
+_pack = _RECORD.pack
 _PREFIX = struct.Struct(">16sQ")
 _ORIGIN_SIZE_AT, _ADDRESS_BYTES = 27, 16
 _FAILED = 0
@@ -112,11 +113,10 @@ class RecentSends:
             scope = queue.uid << GENERATION_BITS | queue.generation
             for message in messages:
                 if (call := message.invocation) is not None:
-                    origin = call.origin.to_bytes(_ADDRESS_BYTES) if call.origin else b""
-                    address = message.address.to_bytes(_ADDRESS_BYTES)
-                    packed.append(
-                        _RECORD.pack(call.key, scope, queue.shard, call.attempt, len(origin), address) + origin
-                    )
+                    address, size = message.address.to_bytes(_ADDRESS_BYTES), _ADDRESS_BYTES if call.origin else 0
+                    packed.append(_pack(call.key, scope, queue.shard, call.attempt, size, address))
+                    if size:
+                        packed.append(call.origin.to_bytes(size))
         if not packed:
             return None
         records = b"".join(packed)

@@ -163,15 +163,15 @@ class Connection(asyncio.Protocol):
         if len(reply.body) > SLICE_BYTES:
             self.run = run_eagerly(self._answer_in_slices(reply), self._loop)
             return
-        self._since_s = now_s = self._loop.time()
         if is_open:
-            transport.write(server.writer.serialize(reply, now_s))
+            transport.write(server.writer.serialize(reply))
         if reply.undelivered is not None and (not is_open or transport.is_closing()):
             run_eagerly(_report_undelivered(reply.undelivered), self._loop)
         if self._received or self._call_body or self._is_last or self._is_full or self._is_half_closed:
             self._finish()
         else:
             self._state, self._head, self._has_served = _IDLE, _NO_HEAD, True
+            self._since_s = inf  # The next sweep notes the time.
 
     def _announce(self, reply: Reply, option: bytes) -> None:
         announce(reply, option)
@@ -193,7 +193,7 @@ class Connection(asyncio.Protocol):
     async def _write_slices(self, reply: Reply, slices: AsyncIterator[bytes]) -> None:
         """Writes a large reply as fast as the client reads it. Returns when the transport has the last slice, or the
         client is gone."""
-        start = self._server.writer.serialize(reply, self._loop.time(), reply.length)
+        start = self._server.writer.serialize(reply, reply.length)
         async for part in slices:
             if self._is_full and self._is_open():
                 self._drained = self._loop.create_future()
@@ -456,7 +456,11 @@ class Connection(asyncio.Protocol):
     def sweep(self, now_s: float) -> None:
         """Ends the connection if its state has lasted too long. A client that has a response to read is left to
         `cqs.api.http.connections`."""
-        if self._is_full or now_s - self._since_s <= self._find_time_allowed_s() or not self._is_open():
+        self._since_s = min(self._since_s, now_s)
+        lasted_s = now_s - self._since_s
+        if lasted_s <= self._server.limits.shortest_s:
+            return
+        if self._is_full or lasted_s <= self._find_time_allowed_s() or not self._is_open():
             return
         if self._state is _State.BODY:
             self._refuse(RequestTimeout())
@@ -517,7 +521,7 @@ class Connection(asyncio.Protocol):
             reply = self._server.site.dispatcher.reject(error, self._build_request(b""))
             if self._head.method == b"HEAD":
                 reply.body = b""
-            self._transport.write(self._server.writer.serialize(announce(reply, CLOSE), self._loop.time()))
+            self._transport.write(self._server.writer.serialize(announce(reply, CLOSE)))
         self._linger()
 
     def _linger(self) -> None:

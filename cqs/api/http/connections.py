@@ -172,10 +172,15 @@ class Connections:
         if not self._by_address[connection.address]:
             del self._by_address[connection.address]
 
-    def build_loop(self) -> Loop:
+    def build_loop(self, on_sweep: Callable[[], None]) -> Loop:
         effect, now_s = "Idle and stalled connections are not closed.", asyncio.get_running_loop().time
         period_s = min(SWEEP_S_MAX, self._limits.header_s_max / SWEEPS_PER_DEADLINE)
-        return Loop("connection deadlines", effect, lambda: self.sweep(now_s()), period_s)
+
+        def step() -> None:
+            on_sweep()
+            self.sweep(now_s())
+
+        return Loop("connection deadlines", effect, step, period_s)
 
     def sweep(self, now_s: float) -> None:
         """Lets every connection check its own deadline."""

@@ -11,9 +11,14 @@ start is parsed only when it is new.
 
     POST / HTTP/1.1 ┆ Host: … ┆ Authorization: AWS4-HMAC-SHA256 …, Signature=5d67… ┆ Content-Length: 90 ┆
     └─────────────────────────────── start ─────────────────────────────────┘└────────── rest ──────────┘
+
+With boto3 and the AWS CLI, the rest has only three values that change: the signature, the call's id and the length. The
+first two have fixed sizes, and the third follows from the size of a whole request. So such a rest is compared with what
+it must be, and the requests share the fields of their start.
 """
 
 import re
+import struct
 from collections.abc import Callable
 from functools import cache, lru_cache
 from itertools import zip_longest
@@ -23,7 +28,8 @@ import msgspec
 from cqs.api.http.framing import RequestHead
 from cqs.api.http.limits import HttpLimits
 from cqs.api.http.memory_budget import UNCOUNTED_BYTES
-from cqs.api.request import ENDING, FETCH_SITE, ORIGIN, VIEW, Client, Head, Request
+from cqs.api.invocations import parse_attempt
+from cqs.api.request import FETCH_SITE, JSON_TYPE, ORIGIN, VIEW, Client, Head, Request
 
 API_PATH = rb"/|/(?:queue|(?:queue/[a-z0-9-]{1,32}/)?[0-9]{12})/[A-Za-z0-9_.-]{1,80}"
 """The pattern of the paths at which there is no page."""
@@ -46,7 +52,12 @@ _VARYING = frozenset(
 )
 """The fields that differ between a client's requests. A head's start ends in the first of them."""
 _START_FIELDS_MIN, _START_BYTES_MAX, _STARTS_MAX = 3, 4_096, 256
+_NUMBERING_BYTES_MAX, _TAILS_MAX = 64, 4_096
 _HEAD_END = b"\r\n\r\n"
+_BOTO_NAMES = b"Authorization", b"amz-sdk-invocation-id", b"amz-sdk-request", b"Content-Length"
+_BOTO_ID_NAME = b"\r\namz-sdk-invocation-id: "
+_BOTO_VALUES = struct.Struct(f"64s{len(_BOTO_ID_NAME)}s36s")
+"""The signature, that name, and the call's id."""
 _Match = Callable[[bytes, int, int], re.Match[bytes] | None]
 
 
@@ -54,49 +65,62 @@ class HeadParser:
     """Parses the heads of one client's simple requests, and remembers the order of their field names and the last
     start."""
 
-    __slots__ = ("_head_bytes_max", "_is_secure", "_layout", "_limits", "_peer", "_start", "_whole_bytes_max")
+    __slots__ = ("_is_secure", "_layout", "_limits", "_numbering", "_peer", "_shared_bytes_max", "_start")
 
     def __init__(self, limits: HttpLimits, peer: str, *, is_secure: bool) -> None:
         self._limits, self._peer, self._is_secure = limits, peer, is_secure
-        self._head_bytes_max = limits.header_bytes_max
-        self._whole_bytes_max = min(limits.body_bytes_max, UNCOUNTED_BYTES)
+        self._shared_bytes_max = min(limits.header_bytes_max, limits.body_bytes_max, UNCOUNTED_BYTES)
         self._layout = _NO_LAYOUT
         self._start: _Start | None = None
+        self._numbering = b""
+        """The last value of amz-sdk-request."""
 
     def parse(self, raw: bytes, client: Client) -> Request | RequestHead | None:
         """Returns the request if these bytes are exactly one, and its body is small. Otherwise it returns the head that
         they begin with. None: that is incomplete, or its request is not simple."""
+        start = self._start
+        if (start is None or not raw.startswith(start.raw)) and (separator := self._layout.separator):
+            size = raw.find(separator, 0, _START_BYTES_MAX) + len(separator)
+            start = self._start = _parse_start(self._layout, raw[:size], self._numbering)
+        if start is not None and start.tail_at and (size := len(raw)) <= self._shared_bytes_max:
+            tail, body_at = _build_tail(self._numbering, start.tail_at, size)
+            if body_at and raw.startswith(tail, start.tail_at):
+                signature, name, call_id = _BOTO_VALUES.unpack_from(raw, start.size)
+                if name == _BOTO_ID_NAME and signature.isalnum() and call_id.replace(b"-", b"").isalnum():
+                    return Request(
+                        b"POST", start.target, (), raw[body_at:], self._peer, client, start.fields, self._is_secure,
+                        start.is_plain, signature, call_id, start.is_json,
+                    )  # fmt: skip
+        return self._parse_fields(raw, client)
+
+    def _parse_fields(self, raw: bytes, client: Client) -> Request | RequestHead | None:
         layout, start = self._layout, self._start
-        if (start is None or not raw.startswith(start.raw)) and layout.separator:
-            size = raw.find(layout.separator, 0, _START_BYTES_MAX) + len(layout.separator)
-            start = self._start = _parse_start(layout, raw[:size])
-        if start is not None and (match := layout.match_rest(raw, start.size, self._head_bytes_max)):
-            target, fields, values, size = start.target, start.fields, match.groups(), match.end()
-            if layout.has_ending and len(raw) - size == int(values[-1]) <= self._whole_bytes_max:
-                body, is_plain = raw[size:], layout.is_plain
-                return Request(b"POST", target, (), body, self._peer, client, fields, self._is_secure, is_plain, values)
-            fields, places = fields.copy(), layout.rest_places
+        if start is not None and (match := layout.match_rest(raw, start.size, self._limits.header_bytes_max)):
+            target, fields, values, size = start.target, start.fields.copy(), match.groups(), match.end()
             fields[layout.divided] += values[0]
-        elif match := layout.match(raw, 0, self._head_bytes_max) or self._match_any(raw):
+            places = layout.rest_places
+        elif match := layout.match(raw, 0, self._limits.header_bytes_max) or self._match_any(raw):
             layout, values, size = self._layout, match.groups(), match.end()
             target, fields, places = values[0], layout.blank.copy(), layout.places
         else:
             return None
         for place, name in places:
             fields[name] = values[place]
+        if layout.is_boto and self._numbering != (numbering := fields[b"amz-sdk-request"]):
+            self._numbering, self._start = numbering if len(numbering) <= _NUMBERING_BYTES_MAX else b"", None
         if layout.has_options and not _has_simple_options(fields):
             return None
         length = int(fields[b"content-length"])
         if length > self._limits.body_bytes_max:
             return None
-        if len(raw) - size == length <= self._whole_bytes_max:
+        if len(raw) - size == length <= UNCOUNTED_BYTES:
             return Request(
                 b"POST", target, (), raw[size:], self._peer, client, fields, self._is_secure, layout.is_plain
             )
         return RequestHead(b"POST", target, fields, size, length, bool(fields.get(b"expect")), layout.is_plain)
 
     def _match_any(self, raw: bytes) -> re.Match[bytes] | None:
-        end = raw.find(_HEAD_END, 0, self._head_bytes_max)
+        end = raw.find(_HEAD_END, 0, self._limits.header_bytes_max)
         written = tuple(_find_names(raw, 0, end)) if end > 0 else ()
         layout = _find_layout(written) if len(written) <= self._limits.headers_max else None
         if layout is None:
@@ -119,7 +143,7 @@ class _Layout:
     a pattern each. They share the field `divided`."""
 
     __slots__ = (
-        "_uses", "_written", "blank", "divided", "has_ending", "has_options", "is_plain", "match", "match_rest",
+        "_uses", "_written", "blank", "divided", "has_options", "is_boto", "is_plain", "match", "match_rest",
         "match_start", "names", "places", "rest_places", "separator",
     )  # fmt: skip
 
@@ -133,8 +157,8 @@ class _Layout:
         self.places = self.rest_places = tuple(enumerate(self.names, 1))
         """The place of each field's value among the groups of a match, with the field's name."""
         self.separator = self.divided = b""
-        self.has_ending = False
-        """Whether the rest is `cqs.api.request.ENDING`, and no field needs a check."""
+        self.is_boto = False
+        """Whether the rest has the fields of boto3's, and no other field needs a check."""
 
     def count_use(self) -> None:
         self._uses += 1
@@ -149,7 +173,7 @@ class _Layout:
             self.match = _compile(_REQUEST_LINE, *lines, _EMPTY_LINE)
             return
         self.divided, self.rest_places = self.names[at], tuple(enumerate(self.names[at + 1 :], 1))
-        self.has_ending = self.names[at:] == ENDING and not self.has_options
+        self.is_boto = self._written[at:] == _BOTO_NAMES and not self.has_options
         self.separator = b"\r\n%b:" % self._written[at]
         if self.divided == b"authorization":
             self.separator, values[at] = b"Signature=", rb"([!-~]*+)\r\n"
@@ -164,15 +188,35 @@ class _Start(msgspec.Struct, frozen=True, gc=False):
     fields: dict[bytes, bytes]
     raw: bytes
     size: int
+    is_plain: bool
+    is_json: bool
+    tail_at: int
+    """Where the call's id ends if the rest is that of a first attempt of boto3, and otherwise 0."""
 
 
 @lru_cache(_STARTS_MAX)
-def _parse_start(layout: _Layout, raw: bytes) -> _Start | None:
+def _parse_start(layout: _Layout, raw: bytes, numbering: bytes) -> _Start | None:
     match = layout.match_start(raw, 0, len(raw))
     if match is None:
         return None
-    parts = match.groups()
-    return _Start(parts[0], dict(zip_longest(layout.names, parts[1:], fillvalue=b"")), raw, len(raw))
+    target, *values = match.groups()
+    fields, tail_at = dict(zip_longest(layout.names, values, fillvalue=b"")), 0
+    if layout.is_boto and numbering and parse_attempt(numbering, fields.get(b"user-agent")) == (b"", 1):
+        fields[b"amz-sdk-request"], tail_at = numbering, len(raw) + _BOTO_VALUES.size
+    is_json = target == b"/" and fields.get(b"content-type") == JSON_TYPE
+    return _Start(target, fields, raw, len(raw), layout.is_plain, is_json, tail_at)
+
+
+@lru_cache(_TAILS_MAX)
+def _build_tail(numbering: bytes, tail_at: int, size: int) -> tuple[bytes, int]:
+    """Returns the lines that follow the call's id in a request of boto3 that has `size` bytes, and where its body
+    begins. That is 0 if no length gives that size."""
+    lines = b"\r\namz-sdk-request: %b\r\nContent-Length: " % numbering
+    left = size - tail_at - len(lines) - len(_HEAD_END)
+    for length in range(max(0, left - len(str(size))), left):
+        if length + len(str(length)) == left:
+            return b"%b%d%b" % (lines, length, _HEAD_END), size - length
+    return b"", 0
 
 
 _match_nothing: _Match = re.compile(rb"(?!)").match

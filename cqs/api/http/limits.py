@@ -7,6 +7,7 @@ before any byte of the body is read.
 import re
 from collections import Counter
 from dataclasses import dataclass
+from functools import cached_property
 
 from cqs.api.errors import (
     BadRequest,
@@ -26,7 +27,7 @@ escapes that backslash again."""
 _ENVELOPE_MAX = 65_536
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class HttpLimits:
     """Holds the limits on requests, responses and connections. Times are in seconds, sizes in bytes."""
 
@@ -56,6 +57,12 @@ class HttpLimits:
     connections_per_address_max: int = 10_000
     files_max: int = 1 << 30
     """The file descriptors for the connections of clients and those to other servers together."""
+
+    @cached_property
+    def shortest_s(self) -> float:
+        """The least time that a connection is allowed in any state."""
+        bodies_s = self.find_body_s_max(0)
+        return min(self.header_s_max, bodies_s, self.idle_s_max, self.linger_s_max, self.half_closed_s_max)
 
     def find_body_s_max(self, size: int) -> float:
         """Returns how long a body may have taken when `size` bytes of it have arrived."""

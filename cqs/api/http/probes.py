@@ -70,7 +70,7 @@ def answer_early(site: Site, head: RequestHead, limits: HttpLimits) -> bytes | N
         return None
     body = json.dumps(state).encode()
     reply = Reply(status, body * (head.method == b"GET"), "application/json; charset=utf-8")
-    return ReplyWriter().serialize(announce(reply, CLOSE), 0.0, len(body))
+    return ReplyWriter().serialize(announce(reply, CLOSE), len(body))
 
 
 def _describe_health(problem: str, facts: Mapping[str, str], troubles: Sequence[str] = ()) -> Answer:

@@ -13,28 +13,32 @@ _PHRASES = {status.value: status.phrase for status in HTTPStatus}
 
 
 class ReplyWriter:
-    """Serializes replies as HTTP for all connections of a process. The Date header is recomputed once per second."""
+    """Serializes replies as HTTP for all connections of a process. They have the same Date until `forget_date`."""
 
     def __init__(self) -> None:
-        self._own_fields = ""
-        self._next_date_s = -inf
+        self.forget_date()
 
-    def serialize(self, reply: Reply, now_s: float, length: int = 0) -> bytes:
-        """Returns the head and the first slice of the body. `now_s` may be of any monotonic clock. `length` is that of
-        the whole body, and is needed if the reply is larger than a slice."""
-        if now_s >= self._next_date_s:
-            self._own_fields = f"Server: {SERVER}\r\nDate: {formatdate(usegmt=True)}\r\n"
-            self._next_date_s = now_s // 1 + 1
-        status, body = reply.status, reply.body
-        if status == 200 and reply.request_id and not (reply.more or length):
-            return (
-                f"HTTP/1.1 200 OK\r\nx-amzn-RequestId: {reply.request_id}\r\nContent-Type: {reply.content_type}\r\n"
-                f"{self._own_fields}Content-Length: {len(body)}\r\n\r\n"
-            ).encode() + body
-        start = f"HTTP/1.1 {status} {_PHRASES[status]}\r\n".encode()
-        size = "" if status == 204 else f"Content-Length: {length or len(body)}\r\n"
-        end = f"{self._own_fields}{size}\r\n".encode()
-        return b"".join([start, *[b"%b: %b\r\n" % field for field in reply.headers], end, body[:SLICE_BYTES]])
+    def forget_date(self) -> None:
+        """Has the next reply read the clock. Call it about once a second."""
+        self._own_fields = b""
+        self._result_forms: dict[str, bytes] = {}
+        """The answer to a successful call by content type, with gaps for the id, the length and the body."""
+
+    def serialize(self, reply: Reply, length: int = 0) -> bytes:
+        """Returns the head and the first slice of the body. `length` is that of the whole body, and is needed if the
+        reply is larger than a slice."""
+        if reply.status != 200 or reply.more or length or not reply.request_id:
+            return self._write_head(reply, b"%d" % (length or len(reply.body))) + reply.body[:SLICE_BYTES]
+        if (form := self._result_forms.get(reply.content_type)) is None:
+            form = self._write_head(Reply(200, b"", reply.content_type, "%b"), b"%d") + b"%b"
+            self._result_forms[reply.content_type] = form
+        return form % (reply.request_id.encode(), len(reply.body), reply.body)
+
+    def _write_head(self, reply: Reply, length: bytes) -> bytes:
+        self._own_fields = self._own_fields or f"Server: {SERVER}\r\nDate: {formatdate(usegmt=True)}\r\n".encode()
+        start = f"HTTP/1.1 {reply.status} {_PHRASES[reply.status]}\r\n".encode()
+        fields = reply.headers if reply.status == 204 else [*reply.headers, (b"Content-Length", length)]
+        return b"".join([start, *[b"%b: %b\r\n" % field for field in fields], self._own_fields, b"\r\n"])
 
 
 def announce(reply: Reply, option: bytes) -> Reply:

@@ -87,7 +87,7 @@ class HttpServer:
                 self._listening.append(Acceptor(listening, factory))
             else:
                 self._listening.append(Acceptor(listening, factory, pause_s=0.0))
-        self._sweeping = self.connections.build_loop().start()
+        self._sweeping = self.connections.build_loop(self.writer.forget_date).start()
 
     async def load(self, delay_s: float = 0.0) -> None:
         """Loads aiohttp and the mounted applications when a request needs them, or else after `delay_s`. Raises

@@ -12,11 +12,11 @@ import msgspec
 from cqs.api import urls
 from cqs.api.errors import SerializationError, UnknownOperation, WireError
 from cqs.api.operations import BY_TARGET, EXTENDED, Operation
-from cqs.api.request import Head, Reply, Request
+from cqs.api.request import JSON_TYPE, Head, Reply, Request
 from cqs.errors import MissingParameter
 from cqs.shapes.shape import Shape
 
-CONTENT_TYPE = "application/x-amz-json-1.0"
+CONTENT_TYPE = JSON_TYPE.decode()
 
 _MISSING = re.compile(r"Object missing required field `(\w+)`(?: - at `\$(.*)`)?")
 _NULL = re.compile(r"Expected `.*`, got `null` - at `\$(.*)\.(\w+)`")
@@ -47,13 +47,13 @@ class JsonCodec:
                 raise UnknownOperation().hinted("The server's setting strict switches off the actions that AWS lacks.")
             raise UnknownOperation
         try:
-            return operation, operation.decoder.decode(request.body or b"{}")
+            return operation, operation.decode(request.body or b"{}")
         except (ValueError, RecursionError) as error:
             path = urls.parse_path(request.target)
             if str(_explain(error, operation)) != _NO_QUEUE_URL or not urls.names_queue(path):
                 raise _explain(error, operation) from error
         try:
-            return operation, operation.decoder.decode(_with_queue_url(request.body or b"{}", path))
+            return operation, operation.decode(_with_queue_url(request.body or b"{}", path))
         except (ValueError, RecursionError) as error:
             raise _explain(error, operation) from error
 

@@ -8,6 +8,7 @@ empty if its wait ends first (`cqs.api.patience`).
 from collections.abc import Sequence
 from operator import attrgetter
 from time import perf_counter_ns
+from typing import Any
 
 from msgspec.structs import asdict
 
@@ -15,7 +16,7 @@ from cqs.api import patience
 from cqs.api.actions import parameters
 from cqs.api.actions.message_attributes import AttributeFilter, name_system_attributes, system_attributes, to_wire
 from cqs.api.call import MESSAGES_MAX, PARKED, Call, Group, Outcome, Verb
-from cqs.api.invocations import identify_receives, read_attempt
+from cqs.api.invocations import digest_receive, identify_receive
 from cqs.api.request import HELD, read_held_ms
 from cqs.errors import CqsError
 from cqs.model import digests, ids
@@ -26,6 +27,7 @@ from cqs.service.receive import Delivery, ReceiveRequest
 from cqs.shapes.messages import HeldBackResult, Message, ReceiveMessageRequest, ReceiveMessageResult
 
 _NOTHING = ReceiveMessageResult(messages=[])
+_NO_ATTRIBUTES: dict[str, Any] = {}
 
 
 def divide(queue: Queue, calls: list[Call]) -> list[Group[Queue]]:
@@ -37,12 +39,14 @@ def divide(queue: Queue, calls: list[Call]) -> list[Group[Queue]]:
         for call in calls:
             call.given = ReceiveMessageRequest(**asdict(call.given))
     given, is_identified = first.given, is_new and first.engine.tuning.is_retry_dedup_on
+    digest = digest_receive(first.request, first.caller) if is_identified else b""
     has_attempt_id = queue.settings.is_fifo and given.receive_request_attempt_id
     is_shared = not (is_pop or queue.is_single_delivery or queue.layout or has_attempt_id)
     for call in calls:
         if is_identified:
-            call.call_id, call.attempt = read_attempt(call.request, call.head)
-        if not is_shared or call.is_alone or call.attempt > 1 or call.waited_ms or HELD in call.head:
+            call.invocation = identify_receive(call.request, call.head, digest)
+        is_retry = call.invocation is not None and call.invocation.attempt > 1
+        if not is_shared or call.is_alone or is_retry or call.waited_ms or HELD in call.head:
             alone.append(Group(queue, [call]))
         else:
             equal.append(call)
@@ -113,13 +117,11 @@ def _parse(call: Call, queue: Queue) -> ReceiveRequest:
 
 
 def _prepare(group: Group[Queue]) -> bool:
-    """Ends the receives whose clients are gone, and gives the others what they need to be resumed and retried. Returns
+    """Ends the receives whose clients are gone, and gives the others what they need to be resumed. Returns
     whether any is left."""
-    first = group.calls[0]
-    now_s, call_ids = first.engine.clock.monotonic_s(), [call.call_id for call in group.calls]
-    invocations = iter(identify_receives(first.request, call_ids, first.caller, first.attempt))
+    now_s = group.calls[0].engine.clock.monotonic_s()
     for call in group.calls:
-        call.target, call.invocation = group.target, next(invocations)
+        call.target = group.target
         if call.polled_s is None:
             call.polled_s = now_s
         if not call.client.is_client_there():
@@ -187,9 +189,9 @@ def _to_messages(request: ReceiveMessageRequest, deliveries: Sequence[Delivery])
             receipt_handle=delivery.handle,
             md5_of_body=(stored.md5 or digests.raw_of_body(stored.body)).hex(),
             body=stored.body,
-            attributes=_select_system_attributes(delivery, wanted_system) if wanted_system else {},
+            attributes=_select_system_attributes(delivery, wanted_system) if wanted_system else _NO_ATTRIBUTES,
             md5_of_message_attributes=digests.of_attributes(chosen) if chosen else "",
-            message_attributes=to_wire(chosen) if chosen else {},
+            message_attributes=to_wire(chosen) if chosen else _NO_ATTRIBUTES,
         )
         messages.append(message)
     return messages

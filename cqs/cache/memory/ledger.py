@@ -412,7 +412,7 @@ class Ledger:
 
 def to_received(entry: Entry, received_ms: int) -> Received:
     """Describes a message in flight for its receiver."""
-    return Received(
+    received = Received(
         entry.address,
         entry.sent_ms,
         entry.group,
@@ -423,5 +423,6 @@ def to_received(entry: Entry, received_ms: int) -> Received:
         entry.receive_number,
         received_ms,
         entry.visible_ms,
-        is_recorded=entry.message is None and type(entry) is SentEntry and entry.invocation is not None,
     )
+    is_recorded = entry.message is None and type(entry) is SentEntry and entry.invocation is not None
+    return replace(received, is_recorded=True) if is_recorded else received

@@ -261,16 +261,16 @@ class MemoryShard:
         sent_max_ms = now_ms - request.retention_ms
         until_ms = now_ms + request.visibility_ms
         receive_count_max = request.receive_count_max
-        while len(received) < room and len(dead) < DEAD_BATCH_MAX and len(expired) < EXPIRED_BATCH_MAX:
-            entry = order.next(now_ms)
-            if entry is None:
-                break
+        while room and (entry := order.next(now_ms)) is not None:
             if entry.sent_ms <= sent_max_ms:
                 expired.append(entry.address)
                 ledger.remove_next(entry)
+                room = room if len(expired) < EXPIRED_BATCH_MAX else 0
             elif 0 < receive_count_max <= entry.receive_count:
                 dead.append(ledger.lease(entry, now_ms + DEAD_LEASE_MS, now_ms))
+                room = room if len(dead) < DEAD_BATCH_MAX else 0
             else:
+                room -= 1
                 entry.receive_count += 1
                 entry.first_receive_ms = entry.first_receive_ms or now_ms
                 received.append(ledger.lease(entry, until_ms, now_ms))

@@ -63,17 +63,24 @@ class StandardReadyQueue:
         return self._ready > 0
 
     def next(self, now_ms: int) -> Entry | None:
-        tenants, main = self._tenants, self._main
-        entry = tenants.pop_quiet(now_ms) if tenants else None
+        if self._tenants is not None:
+            return self._choose_fairly(self._tenants, now_ms)
+        while self._main:
+            if (entry := self._main.popleft()).state is _READY:
+                self._ready -= 1
+                return entry
+        return None
+
+    def _choose_fairly(self, tenants: Tenants, now_ms: int) -> Entry | None:
+        main, entry = self._main, tenants.pop_quiet(now_ms)
         while entry is None and main and self._parkings_left:
             entry = main.popleft()
             if entry.state is not _READY:
                 entry = None
-            elif tenants and tenants.park_if_noisy(entry, now_ms):
+            elif tenants.park_if_noisy(entry, now_ms):
                 entry, self._parkings_left = None, self._parkings_left - 1
-        if tenants and (entry := entry or tenants.pop_noisy()):
+        if entry := entry or tenants.pop_noisy():
             tenants.departed(entry)
-        if entry is not None:
             self._ready -= 1
         return entry
 

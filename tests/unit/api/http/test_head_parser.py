@@ -104,20 +104,30 @@ def test_a_known_start_changes_nothing_in_what_a_head_means(varying):
     assert first[-1] == first[0] and list(first[-1].fields) == list(first[0].fields)
 
 
-def test_requests_of_boto3_share_their_head_and_lose_nothing():
+@pytest.mark.parametrize("numbering", [b"attempt=1", b"attempt=1; max=3"])
+def test_requests_of_boto3_share_their_head_and_lose_nothing(numbering):
     def read(parse, raw):
         parsed = parse(raw)
-        return replace(parsed, head=parsed.complete_head(), ending=()) if isinstance(parsed, Request) else parsed
+        return (
+            replace(parsed, head=parsed.complete_head(), signature=b"", call_id=b"", is_json=False)
+            if isinstance(parsed, Request)
+            else parsed
+        )
 
-    usual, parse = build_request("PurgeQueue", Keys("key", "secret")), build_parse()
+    usual, parse = build_request("PurgeQueue", Keys("key", "secret")).replace(b"attempt=1", numbering), build_parse()
     *_, one, other = [parse(usual) for _ in range(USES_BEFORE_COMPILING + 3)]
 
     assert one.head is other.head and read_attempt(one, one.head) == (one.complete_head()[b"amz-sdk-invocation-id"], 1)
     for at in range(len(usual)):
         for byte in (b"", b"1", b" ", b"\n", b"\0"):
             changed = usual[:at] + byte + usual[at + 1 :]
-            assert parse(usual) and parse(usual).ending
+            assert [parse(usual) for _ in range(2)][-1].signature
             assert read(parse, changed) == read(build_parse(), changed), changed
+    head = usual[: usual.rindex(b"Content-Length: ")]
+    for length in (*range(130), 999, 1_000, 16_384, 16_385, 100_000):
+        for declared, size in [(b"%d" % length, length), (b"%d" % length, length + 1), (b"0%d" % length, length)]:
+            changed = head + b"Content-Length: %b\r\n\r\n" % declared + b"1" * size
+            assert read(parse, changed) == read(build_parse(), changed), (declared, size)
 
 
 @pytest.mark.parametrize("head", [b"\r\n\r\n", b"POST / HTTP/1.1\r\n\r\n", b"POST / HTTP/1.1\r\nHost: a\r\n\r\n"])
