@@ -22,6 +22,8 @@ LATE_S = 0.4
 SAMPLES = 4
 LAG_RATE = 1_000
 """How much the smallest window grows for each second of the event loop's lag."""
+LAGS_PER_REQUEST = 3
+"""About how often a request and its answer wait for the event loop."""
 PERIOD_S = 60.0
 SENDS_PER_UNIT, NEAR_S = 2, 0.01
 """SENDS_PER_UNIT sends in a batch take as much of the window as one request, while the latency is at most NEAR_S."""
@@ -69,8 +71,10 @@ class CongestionWindow:
     def weigh_sends(self, count: int) -> int:
         """Returns how much of the window this many sends take. If a batch counted as one request, a flood would only
         fill its batches, and leave as little of the CPU to consumers as before. A distant or slow ring needs more sends
-        in flight for the same rate, so there each counts less."""
-        return int(count / SENDS_PER_UNIT / max(1, self._mean_latency_s / NEAR_S))
+        in flight for the same rate, so there each counts less. The lag of this node's own loop is left out of that
+        latency: more sends in flight would add to the lag, which would admit still more."""
+        ring_s = self._mean_latency_s - LAGS_PER_REQUEST * (self._floor - WINDOW_MIN) / LAG_RATE
+        return int(count / SENDS_PER_UNIT / max(1, ring_s / NEAR_S))
 
     def grow(self, weight: int) -> None:
         """Widens the window, unless there is congestion. `weight` is that of a request that ended while others

@@ -122,3 +122,11 @@ def test_sends_to_a_distant_or_slow_ring_take_less_of_the_window(window, latency
     answer(window, 0, latency_s, count=1_000)
 
     assert window.weigh_sends(100) == weight
+
+
+def test_the_lag_of_the_event_loop_does_not_make_room_for_more_sends(window):
+    answer(window, 0, 9 * NEAR_S, count=1_000)
+    for _ in range(1_000):
+        window.observe_lag(3 * NEAR_S)
+
+    assert window.weigh_sends(100) == 100 // SENDS_PER_UNIT
