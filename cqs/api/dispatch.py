@@ -25,7 +25,7 @@ from cqs.api.families import JSON_CODECS, SQS, Family, negotiate
 from cqs.api.http.memory_budget import UNCOUNTED_BYTES
 from cqs.api.protocol.codec import Codec, read_large
 from cqs.api.replies import Handover, Replies
-from cqs.api.request import Head, Reply, Request, RequestIds, await_reply, index_headers
+from cqs.api.request import JSON_TYPE, Head, Reply, Request, RequestIds, await_reply, index_headers
 from cqs.api.urls import BaseUrls
 from cqs.auth.credentials import KeysOutdated
 from cqs.errors import MissingAuthenticationToken, NotServing, RequestThrottled
@@ -35,6 +35,7 @@ from cqs.service.engine import Engine
 from cqs.util.clock import Clock
 from cqs.util.token_bucket import TokenBuckets
 
+_JSON_CALL = JSON_TYPE, b"/", b"POST"
 _ANONYMOUS = Caller(account="", role=Role.READ_ONLY)
 """The caller of a request that is not authenticated. It may only confirm a subscription: a webhook's receiver has no
 key, and the token in its SubscribeURL takes the place of a signature."""
@@ -122,7 +123,10 @@ class Dispatcher:
         client's `run` is cancelled. Never raises."""
         caller, executor, started_ns = _ANONYMOUS, self.executor, self.executor.turn_ns or perf_counter_ns()
         head = index_headers(request.headers) if request.head is None else request.head
-        family, codec = self._json if request.is_json else negotiate(request, head, self._is_strict)
+        if request.is_json or (head.get(b"content-type"), request.target, request.method) == _JSON_CALL:
+            family, codec = self._json
+        else:
+            family, codec = negotiate(request, head, self._is_strict)
         try:
             if not request.is_plain and self._screen(request, head):
                 return

@@ -14,7 +14,7 @@ from cqs.api.protocol.localstack import JsonPeekCodec, QueryPeekCodec, is_for_pe
 from cqs.api.protocol.query import QueryCodec
 from cqs.api.protocol.sns import SnsCodec, find_word, is_for_sns
 from cqs.api.protocol.sts import StsCodec, is_for_sts
-from cqs.api.request import JSON_TYPE, Head, Request
+from cqs.api.request import Head, Request
 from cqs.errors import SqsError
 
 _TARGET = TARGET_PREFIX.encode()
@@ -117,8 +117,6 @@ DEFAULT = SQS
 def negotiate(request: Request, head: Head, is_strict: bool) -> tuple[Family, Codec]:
     """Returns the API that a request is for, and the codec of its protocol. A request that no family recognizes is read
     as a form for SQS."""
-    if head.get(b"content-type") == JSON_TYPE and request.target == b"/" and request.method == b"POST":
-        return SQS, JSON_CODECS[is_strict]
     for family in FAMILIES:
         codec = family.find_codec(request, head, is_strict)
         if codec is not None:

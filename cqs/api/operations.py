@@ -44,7 +44,7 @@ from cqs.shapes.topics import PublishBatchInput, PublishBatchResponse, PublishIn
 from cqs.shapes.visibility import ChangeMessageVisibilityRequest
 
 TARGET_PREFIX = "AmazonSQS."
-_REMEMBERED_MAX, _REMEMBERED_BYTES_MAX = 1_024, 1_024
+_REMEMBERED_MAX, SHORT_BYTES_MAX = 1_024, 1_024
 Act = Callable[[Any, Any], Awaitable[Shape | None]]
 
 
@@ -59,13 +59,14 @@ class Operation(msgspec.Struct, frozen=True, dict=True):
 
     @cached_property
     def decode(self) -> Callable[[bytes], Shape]:
-        """Decodes its input from JSON, and reads `5.0` and `"5"` as 5. A consumer sends the same receive again and
-        again, so short ones are remembered."""
-        decode = msgspec.json.Decoder(self.input, strict=False).decode
-        if self.action.admission != "poll":
-            return decode
-        remembered = lru_cache(_REMEMBERED_MAX)(decode)
-        return lambda body: remembered(body) if len(body) <= _REMEMBERED_BYTES_MAX else decode(body)
+        """Decodes its input from JSON, and reads `5.0` and `"5"` as 5."""
+        return msgspec.json.Decoder(self.input, strict=False).decode
+
+    @cached_property
+    def decode_short(self) -> Callable[[bytes], Shape]:
+        """Decodes a body of at most SHORT_BYTES_MAX. A consumer sends the same receive again and again, so receives
+        are remembered."""
+        return lru_cache(_REMEMBERED_MAX)(self.decode) if self.action.admission == "poll" else self.decode
 
 
 def name_action(act: Act) -> str:

@@ -2,7 +2,6 @@
 
 from email.utils import formatdate
 from http import HTTPStatus
-from math import inf
 
 from cqs.api.request import SLICE_BYTES, Reply
 

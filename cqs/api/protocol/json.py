@@ -11,7 +11,7 @@ import msgspec
 
 from cqs.api import urls
 from cqs.api.errors import SerializationError, UnknownOperation, WireError
-from cqs.api.operations import BY_TARGET, EXTENDED, Operation
+from cqs.api.operations import BY_TARGET, EXTENDED, SHORT_BYTES_MAX, Operation
 from cqs.api.request import JSON_TYPE, Head, Reply, Request
 from cqs.errors import MissingParameter
 from cqs.shapes.shape import Shape
@@ -47,7 +47,9 @@ class JsonCodec:
                 raise UnknownOperation().hinted("The server's setting strict switches off the actions that AWS lacks.")
             raise UnknownOperation
         try:
-            return operation, operation.decode(request.body or b"{}")
+            if len(request.body) > SHORT_BYTES_MAX:
+                return operation, operation.decode(request.body)
+            return operation, operation.decode_short(request.body or b"{}")
         except (ValueError, RecursionError) as error:
             path = urls.parse_path(request.target)
             if str(_explain(error, operation)) != _NO_QUEUE_URL or not urls.names_queue(path):
