@@ -59,7 +59,8 @@ class Receipts:
     """Writes and reads handles with the cluster's key (16 to 64 bytes)."""
 
     def __init__(self, key: bytes) -> None:
-        self._start_mac = hashlib.blake2b(key=key, digest_size=_MAC_BYTES).copy
+        self._begun_macs = [hashlib.blake2b(bytes([one]), key=key, digest_size=_MAC_BYTES).copy for one in range(256)]
+        """The MAC after each first byte. BLAKE2 digests its key, half of the work, only once a byte follows."""
         self._written: dict[str, Receipt] = {}
         self._last, self._uid, self._time = Receipt(0, 0, 0, 0), bytes(6), bytes(6)
         """A recent receipt, with its shard and its time as bytes. The receipts of one take share them."""
@@ -69,8 +70,8 @@ class Receipts:
         if receipt.received_ms is not self._last.received_ms or receipt.queue_uid is not self._last.queue_uid:
             self._last, self._uid, self._time = receipt, receipt.queue_uid.to_bytes(6), receipt.received_ms.to_bytes(6)
         plain = _pack(receipt.address.to_bytes(16), self._uid, receipt.receive_number.to_bytes(7), self._time)
-        mac = self._start_mac()
-        mac.update(plain)
+        mac = self._begun_macs[plain[0]]()
+        mac.update(plain[1:])
         handle = b2a_base64(plain + mac.digest(), newline=False).decode()
         if len(self._written) >= REMEMBERED_MAX:
             self._written.clear()
@@ -93,8 +94,8 @@ class Receipts:
             return None
         if len(raw) != _BYTES:
             return None
-        plain, mac = raw[:-_MAC_BYTES], self._start_mac()
-        mac.update(plain)
+        plain, mac = raw[:-_MAC_BYTES], self._begun_macs[raw[0]]()
+        mac.update(plain[1:])
         if not hmac.compare_digest(raw[-_MAC_BYTES:], mac.digest()):
             return None
         number = int.from_bytes(plain, "big")
