@@ -17,6 +17,7 @@ from contextlib import contextmanager
 from typing import Self
 
 from cqs import errors
+from cqs.model.filters import mistakes
 from cqs.model.options.tag_names import PREFIX
 
 from .parse import BadInput
@@ -98,6 +99,7 @@ def explain(error: errors.CqsError, *, is_named: bool = False) -> str:
     """Returns the error as a sentence, without the name of the API's parameter and the raw value that it repeats. The
     name stays if `is_named`, and for a tag, since one field holds all tags."""
     text = _BAD_CHARACTER if isinstance(error, errors.InvalidMessageContents) else str(error).strip()
+    text = text.partition(mistakes.PLACE)[0]
     found = _API_WORDING.match(text)
     text = text[found.end() :] if found else text
     text = text if text.startswith(PREFIX) else text[:1].upper() + text[1:]  # A tag keeps its spelling.

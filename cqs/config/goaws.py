@@ -11,7 +11,7 @@ from cqs.config.cloudformation.syntax import describe_mistake
 from cqs.config.foreign import LENIENCY, Section, describe_ignored, to_dead_letter, to_table
 from cqs.config.topics import WEBHOOK_URL
 from cqs.errors import InvalidParameter
-from cqs.model.filters import parser
+from cqs.model.filters import mistakes, parser
 from cqs.model.limits import TOPIC_NAME
 from cqs.model.topic import WEBHOOK_PROTOCOLS, mask_password, redact_url
 from cqs.util.json_syntax import find_mistake
@@ -126,5 +126,5 @@ def _find_obstacle(topic: str, entry: dict[str, Any]) -> str:
     try:
         parser.parse(entry["filter"] or "{}", False)
     except InvalidParameter as error:
-        return str(error)
+        return str(error).partition(mistakes.PLACE)[0]
     return "a FIFO queue needs a FIFO topic" if queue.endswith(".fifo") and not topic.endswith(".fifo") else ""

@@ -166,6 +166,7 @@ async def test_a_search_for_an_impossible_tenant_stays_on_its_page(desk, search)
         (InvalidParameterValue.of("x", "cqs:rate", "It is a number."), "cqs:rate: It is a number."),
         (InvalidAttributeValue.of("Policy", "there is no Statement."), "There is no Statement."),
         (InvalidParameter("Attributes Reason: FilterPolicy: too deep"), "Too deep."),
+        (InvalidParameter('FilterPolicy: too deep\n at [Source: (String)"{}"; line: 1, column: 2]'), "Too deep."),
     ],
 )
 def test_an_error_of_the_api_is_put_in_plain_words(error, text):

@@ -4,16 +4,22 @@ JSON scalar of a message: `"red"`, `{"prefix": "r"}`, `{"numeric": [">", 0]}`.""
 import math
 import operator
 import re
+import sys
 from collections.abc import Callable, Hashable, Mapping, Sequence
 from enum import Enum
+from functools import partial
 from ipaddress import ip_address, ip_network
 from typing import Any, NamedTuple, TypeGuard
 
+from cqs.errors import InvalidParameter
 from cqs.model.filters.documents import Scalar
+from cqs.model.filters.mistakes import Mistake, parse_at
 
-NUMBER_MAX, NUMBER_DECIMALS = 1e9, 5
+NUMBER_DECIMALS = 5
 WILDCARDS_MAX = 3
 """The most wildcards in one pattern."""
+TOO_WILD = "Wildcard complexity too high"
+_MIXED = "Inside anything but list, either all values are number or string, mixed type is not supported"
 
 
 class Part(Enum):
@@ -29,10 +35,11 @@ class Part(Enum):
 
 class Projection(NamedTuple):
     """Turns a scalar into the key by which an index looks up conditions, such as its first three characters. `length`
-    is the length of a prefix or suffix."""
+    is the length of a prefix or suffix, and `is_lowered` puts that in lower case."""
 
     part: Part
     length: int = 0
+    is_lowered: bool = False
 
     def apply(self, value: Scalar) -> Hashable:
         """Returns the scalar's key, or None if the scalar has no such part."""
@@ -46,7 +53,8 @@ class Projection(NamedTuple):
             return None
         if self.part is Part.LOWER_CASE:
             return value.lower()
-        return value[: self.length] if self.part is Part.PREFIX else value[len(value) - self.length :]
+        end = value[: self.length] if self.part is Part.PREFIX else value[len(value) - self.length :]
+        return end.lower() if self.is_lowered else end
 
 
 Order = Callable[[Scalar], Any]
@@ -79,7 +87,7 @@ class Condition(NamedTuple):
     """The most comparisons in one test."""
 
 
-EXISTS = Condition(lambda value: value is not None and value != "")
+EXISTS = Condition(lambda _: True)
 ABSENT = Condition(lambda _: False)
 """`{"exists": false}`, which is about a key and not about one of its scalars."""
 
@@ -93,15 +101,15 @@ def parse(element: object, operators: Operators | None = None) -> Condition:
     if element is None or isinstance(element, str | int | float):
         return _compare(Projection(Part.WHOLE), element)
     if not isinstance(element, dict):
-        raise ValueError("Match value must be String, number, true, false, or null")
+        raise Mistake("Match value must be String, number, true, false, or null")
     if not element:
-        raise ValueError("Empty objects are not allowed")
+        raise Mistake("Empty objects are not allowed", is_read=True)
     if len(element) > 1:
-        raise ValueError("Only one key allowed in match expression")
+        raise Mistake("Only one key allowed in match expression", list(element)[1])
     ((name, operand),) = element.items()
     if name not in operators:
-        raise ValueError(f"Unrecognized match type {name}")
-    return operators[name](operand)
+        raise Mistake(f"Unrecognized match type {name}", name)
+    return parse_at((name,), operators[name], operand)
 
 
 def is_alternative(value: object) -> bool:
@@ -163,18 +171,23 @@ def _require_between(order: Order, low: Any, high: Any) -> Condition:
 
 def check_text(name: str, operand: object) -> str:
     if not isinstance(operand, str):
-        raise ValueError(f"{name} match pattern must be a string")
+        raise Mistake(f"{name} match pattern must be a string")
     return operand
 
 
-def _parse_prefix(operand: object) -> Condition:
-    text = check_text("prefix", operand)
-    return _compare(Projection(Part.PREFIX, len(text)), text)
+def _compare_end(part: Part, operand: object, name: str = "prefix/suffix") -> Condition:
+    text = check_text(name, operand)
+    return _compare(Projection(part, len(text)), text)
 
 
-def _parse_suffix(operand: object) -> Condition:
-    text = check_text("suffix", operand)
-    return _compare(Projection(Part.SUFFIX, len(text)), text)
+def _parse_end(part: Part, operand: object) -> Condition:
+    """Parses the operand of `prefix` or `suffix`: a text, or `equals-ignore-case` with a text."""
+    if not (isinstance(operand, dict) and operand.keys() == {"equals-ignore-case"}):
+        return _compare_end(part, operand, part.name.lower())
+    ((name, inner),) = operand.items()
+    text = parse_at((name,), partial(check_text, name), inner)
+    projection, key = Projection(part, len(text), is_lowered=True), text.lower()
+    return Condition(lambda value: projection.apply(value) == key, projection, key)
 
 
 def _parse_any_case(operand: object) -> Condition:
@@ -183,11 +196,11 @@ def _parse_any_case(operand: object) -> Condition:
 
 def _parse_exists(operand: object) -> Condition:
     if not isinstance(operand, bool):
-        raise ValueError("exists match pattern must be either true or false.")
+        raise Mistake("exists match pattern must be either true or false.")
     return EXISTS if operand else ABSENT
 
 
-def _parse_cidr(operand: object) -> Condition:
+def _parse_cidr(operand: object, *, may_be_host: bool = True) -> Condition:
     text = check_text("cidr", operand)
     if text.count("/") != 1:
         raise ValueError("Malformed CIDR, one '/' required")
@@ -195,9 +208,12 @@ def _parse_cidr(operand: object) -> Condition:
     if not bits.isdecimal():
         raise ValueError("Malformed CIDR, mask bits must be an integer")
     try:
-        network = ip_network(text, strict=False)
+        host = ip_address(address)
     except ValueError as error:
         raise ValueError(f"Nonstandard IP address: {address}") from error
+    if float(bits) >= host.max_prefixlen + may_be_host:
+        raise ValueError(f"IPv{host.version} mask bits must be < {host.max_prefixlen}")
+    network = ip_network(text, strict=False)
     low, high = ((network.version, int(one)) for one in (network.network_address, network.broadcast_address))
     return _require_between(_read_address, low, high)
 
@@ -220,7 +236,7 @@ def parse_wildcard(operand: object, stars_max: float = WILDCARDS_MAX) -> Conditi
     if not stars:
         return _compare(Projection(Part.WHOLE), parts[0])
     if stars > stars_max:
-        raise ValueError(f"A wildcard pattern can not have more than {stars_max} wildcards")
+        raise InvalidParameter(f"{TOO_WILD}: pattern exceeds maximum allowed wildcards", f"the most is {stars_max}")
     first, *middle, last = parts
 
     def test(value: Scalar) -> bool:
@@ -234,7 +250,7 @@ def parse_wildcard(operand: object, stars_max: float = WILDCARDS_MAX) -> Conditi
             start += len(part)
         return start <= end
 
-    by_end = _parse_prefix(first) if len(first) >= len(last) else _parse_suffix(last)
+    by_end = _compare_end(Part.PREFIX, first) if len(first) >= len(last) else _compare_end(Part.SUFFIX, last)
     return by_end._replace(
         test=test, points=1 if stars == 1 else 3 * stars, is_exact=stars == 1 and not (first and last)
     )
@@ -247,38 +263,43 @@ def is_number(value: object) -> TypeGuard[int | float]:
 _COMPARISONS = {"=": operator.eq, "<": operator.lt, "<=": operator.le, ">": operator.gt, ">=": operator.ge}
 
 
+def _blame(elements: list[object], index: int, reason: str) -> Mistake:
+    """Returns a mistake at this element of an array, or at the end of an array that is too short."""
+    return Mistake(reason, index) if index < len(elements) else Mistake(reason, is_read=True)
+
+
 def read_bounds(
     operand: object, number_max: float, adjust: Callable[[float], float]
 ) -> list[tuple[Callable[[float, float], bool], float]]:
     """Parses the operand of `numeric`: one comparison, or a lower and an upper bound."""
     if not isinstance(operand, list):
-        raise ValueError("Value of numeric must be an array.")
+        raise Mistake("Value of numeric must be an array.")
     if not operand or not isinstance(operand[0], str):
-        raise ValueError(f"Invalid member in numeric match: {operand[0] if operand else ']'}")
+        raise _blame(operand, 0, f"Invalid member in numeric match: {operand[0] if operand else ']'}")
     if operand[0] not in _COMPARISONS:
-        raise ValueError(f"Unrecognized numeric range operator: {operand[0]}")
+        raise _blame(operand, 1, f"Unrecognized numeric range operator: {operand[0]}")
     if len(operand) > 2 and operand[0] not in (">", ">="):
-        raise ValueError("Too many elements in numeric expression")
+        raise _blame(operand, 2, "Too many elements in numeric expression")
     if len(operand) > 4:
-        raise ValueError("Too many terms in numeric range expression")
+        raise _blame(operand, 4, "Too many terms in numeric range expression")
     if len(operand) > 2 and not isinstance(operand[2], str):
-        raise ValueError(f"Bad value in numeric range: {operand[2]}")
+        raise Mistake(f"Bad value in numeric range: {operand[2]}", 2)
     if len(operand) > 2 and operand[2] not in ("<", "<="):
-        raise ValueError(f"Bad numeric range operator: {operand[2]}")
+        raise Mistake(f"Bad numeric range operator: {operand[2]}", 2, is_read=True)
     bounds: list[tuple[Callable[[float, float], bool], float]] = []
     for sign, number in zip(operand[::2], [*operand[1::2], None], strict=False):
         if not is_number(number):
-            raise ValueError(f"Value of {'equals' if sign == '=' else sign} must be numeric")
+            raise _blame(operand, 2 * len(bounds) + 1, f"Value of {'equals' if sign == '=' else sign} must be numeric")
         if abs(number) > number_max:
-            raise ValueError(f"Value of {sign} must be between -{number_max:.0f} and {number_max:.0f}, inclusive")
+            raise ValueError(f"Value of {sign} must be between -{number_max} and {number_max}, inclusive")
         bounds.append((_COMPARISONS[sign], adjust(number)))
     if len(bounds) == 2 and bounds[0][1] >= bounds[1][1]:
-        raise ValueError("Bottom must be less than top")
+        raise Mistake("Bottom must be less than top", is_read=True)
     return bounds
 
 
 def _parse_numeric(operand: object) -> Condition:
-    bounds = read_bounds(operand, NUMBER_MAX, lambda number: round(number, NUMBER_DECIMALS))
+    bounds = read_bounds(operand, sys.float_info.max, lambda number: round(number, NUMBER_DECIMALS))
     if bounds[0][0] is operator.eq:
         return _compare(Projection(Part.ROUNDED), bounds[0][1])
     low, high = -math.inf, math.inf
@@ -307,23 +328,34 @@ def _exclude(excluded: Sequence[Condition]) -> Condition:
     return Condition(test, points=max(1, sum(one.points for one in excluded)), cost=len(keys) + len(tests))
 
 
-def parse_anything_but(operand: object, operators: Operators | None = None) -> Condition:
+_EXCLUDABLE: Operators = {
+    "prefix": partial(_compare_end, Part.PREFIX),
+    "suffix": partial(_compare_end, Part.SUFFIX),
+    "equals-ignore-case": _parse_any_case,
+    "wildcard": parse_wildcard,
+}
+
+
+def parse_anything_but(operand: object, operators: Operators = _EXCLUDABLE, *, may_mix: bool = True) -> Condition:
     if isinstance(operand, dict):
         name, inner = next(iter(operand.items()), ("", None))
-        if len(operand) != 1 or name not in ("prefix", "suffix", "equals-ignore-case", "wildcard"):
-            raise ValueError(f"Unsupported anything-but pattern: {name}")
-        operands = inner if isinstance(inner, list) and inner else [inner]
-        return _exclude([(operators or OPERATORS)[name](one) for one in operands])
+        if len(operand) != 1 or name not in _EXCLUDABLE:
+            raise Mistake(f"Unsupported anything-but pattern: {name}", *list(operand)[:1])
+        if isinstance(inner, list) and inner:
+            return _exclude([parse_at((name, index), operators[name], one) for index, one in enumerate(inner)])
+        return _exclude([parse_at((name,), operators[name], inner)])
     values = operand if isinstance(operand, list) else [operand]
-    if not values or not all(isinstance(one, str) or is_number(one) for one in values):
-        raise ValueError("Value of anything-but must be an array or single string/number value.")
+    if not all(isinstance(one, str) or is_number(one) for one in values):
+        raise Mistake("Value of anything-but must be an array or single string/number value.")
+    if not values or (not may_mix and len(set(map(is_number, values))) > 1):
+        raise Mistake(_MIXED, is_read=True)
     keys, whole = frozenset(values), Projection(Part.WHOLE)
     return Condition(lambda value: whole.apply(value) not in keys, points=1)
 
 
 OPERATORS: Operators = {
-    "prefix": _parse_prefix,
-    "suffix": _parse_suffix,
+    "prefix": partial(_parse_end, Part.PREFIX),
+    "suffix": partial(_parse_end, Part.SUFFIX),
     "equals-ignore-case": _parse_any_case,
     "exists": _parse_exists,
     "cidr": _parse_cidr,
@@ -331,3 +363,9 @@ OPERATORS: Operators = {
     "numeric": _parse_numeric,
     "anything-but": parse_anything_but,
 }
+STRICT_OPERATORS: Operators = {
+    **OPERATORS,
+    "cidr": partial(_parse_cidr, may_be_host=False),
+    "anything-but": partial(parse_anything_but, may_mix=False),
+}
+"""The operators of a new policy. They refuse what SNS refuses, and a stored policy may still have."""

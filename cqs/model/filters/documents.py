@@ -13,6 +13,7 @@ DEPTH_MAX = 32
 
 Document = dict[str, object]
 Scalar = str | int | float | bool | None
+_decode_scalars = msgspec.json.Decoder(list[Scalar] | Scalar).decode
 
 
 def decode(text: str | bytes) -> object:
@@ -71,18 +72,25 @@ def _nest_array(elements: list[object], depth: int) -> list[object]:
 
 
 def read_attributes(attributes: Sequence[Attribute]) -> Document:
-    """Returns a message's attributes as a document, without binary attributes, which filters ignore."""
-    return {one.name: _read_value(one) for one in attributes if not one.is_binary}
+    """Returns a message's attributes as a document. Filters ignore those that are binary, or that SNS can't read."""
+    document = {}
+    for one in attributes:
+        if not one.is_binary:
+            try:
+                document[one.name] = _read_value(one)
+            except ValueError:
+                continue
+    return document
 
 
 def _read_value(attribute: Attribute) -> object:
+    """Reads a value as SNS does, as a piece of JSON: a string's quotes must be escaped, and an array must be flat.
+    Raises ValueError."""
     text = attribute.value.decode()
     if attribute.data_type.startswith("Number"):
         with suppress(ValueError):
             return int(text)  # A float would lose the last digits of a long id.
         return float(text)
     if attribute.data_type == "String.Array":
-        with suppress(ValueError):
-            if isinstance(elements := decode(text), list):
-                return elements
-    return text
+        return _decode_scalars(text)
+    return decode(f'"{text}"') if '"' in text else text

@@ -1,5 +1,5 @@
 """Parses and matches EventBridge's event patterns, with which a Lambda trigger filters messages. They look like SNS's
-filter policies, but have none of their limits, round no number, and count null and "" as values that exist.
+filter policies, but have none of their limits, and round no number.
 
 A pattern stands for rules, one for each choice among its `$or`s. A rule gives conditions for fields, which are named by
 their dotted paths. The fields that satisfy a rule must not come from different elements of one array.
@@ -104,10 +104,6 @@ def _parse_end(part: str, operand: object) -> Condition:
     return conditions.OPERATORS[part](operand)
 
 
-def _parse_exists(operand: object) -> Condition:
-    return ABSENT if conditions.OPERATORS["exists"](operand) is ABSENT else Condition(lambda _: True)
-
-
 def _parse_numeric(operand: object) -> Condition:
     bounds = conditions.read_bounds(operand, math.inf, lambda number: number)
     return Condition(lambda value: conditions.is_number(value) and all(holds(value, bound) for holds, bound in bounds))
@@ -118,7 +114,7 @@ _OPERATORS: conditions.Operators = {
     "prefix": partial(_parse_end, "prefix"),
     "suffix": partial(_parse_end, "suffix"),
     "equals-ignore-case": _parse_any_case,
-    "exists": _parse_exists,
+    "exists": conditions.OPERATORS["exists"],
     "cidr": conditions.OPERATORS["cidr"],
     "wildcard": partial(conditions.parse_wildcard, stars_max=math.inf),
     "numeric": _parse_numeric,

@@ -38,6 +38,7 @@ SCALARS = [
 CONDITIONS = [
     *SCALARS,
     *({name: text} for name in ("prefix", "suffix", "equals-ignore-case", "anything-but") for text in ("", "a", "ab")),
+    *({name: {"equals-ignore-case": text}} for name in ("prefix", "suffix") for text in ("", "A", "aB")),
     *({"wildcard": text} for text in ("*", "a*", "*a", "*a*", "a*b", "a")),
     *({"numeric": [sign, 1]} for sign in ("=", "<", "<=", ">", ">=")),
     {"numeric": [">", 0, "<", 2]},
@@ -113,6 +114,7 @@ def test_the_index_finds_what_trying_every_pattern_finds(unsorted_max, rng):
 SHAPES = {
     "exact": (lambda n: {"a": [f"v{n}"]}, {"a": "v7"}),
     "prefix": (lambda n: {"a": [{"prefix": f"v{n}."}]}, {"a": "v7.x"}),
+    "any case": (lambda n: {"a": [{"suffix": {"equals-ignore-case": f".v{n}"}}]}, {"a": "x.V7"}),
     "wildcard": (lambda n: {"a": [{"wildcard": f"*.v{n}"}]}, {"a": "x.v7"}),
     "number": (lambda n: {"a": [{"numeric": ["=", n]}]}, {"a": 7}),
     "own key": (lambda n: {f"k{n}": [{"exists": True}]}, {"k7": 1}),

@@ -1,6 +1,7 @@
 """Which policies are refused, and with which text."""
 
 import json
+import sys
 from contextlib import suppress
 
 import pytest
@@ -8,14 +9,14 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from cqs.errors import InvalidParameter
-from cqs.model.filters import conditions, documents, parser
+from cqs.model.filters import conditions, documents, mistakes, parser
 from cqs.model.filters.tables import Table
 
 
 def read_reason(policy, is_for_body=True):
     with pytest.raises(InvalidParameter) as refusal:
         parser.parse(policy if isinstance(policy, str) else json.dumps(policy), is_for_body)
-    return str(refusal.value).removeprefix("Invalid parameter: ").removeprefix("FilterPolicy: ")
+    return refusal.value.reason.removeprefix("FilterPolicy: ").partition(mistakes.PLACE)[0]
 
 
 @pytest.mark.parametrize(
@@ -34,7 +35,7 @@ def read_reason(policy, is_for_body=True):
         ({"a": []}, "Empty arrays are not allowed"),
         ({"a": {}}, "Empty objects are not allowed"),
         ({"$or": []}, "Empty arrays are not allowed"),
-        ({"$or": [{"a": [1]}]}, "Unrecognized match type a"),
+        ({"$or": [{"a": [1]}]}, "There must have at least 2 Objects in $or relationship."),
         ({"$or": [{"a": [1]}, {}]}, "Empty objects are not allowed"),
         ({"$or": [{"a": [1]}, {"b": 1}]}, '"b" must be an object or an array'),
         ({"a." * 50_000: [1]}, "nested deeper than 32 levels"),
@@ -45,6 +46,10 @@ def test_a_malformed_policy_is_refused(policy, reason):
     assert read_reason(policy) == reason
 
 
+MIXED = "Inside anything but list, either all values are number or string, mixed type is not supported"
+POINTS = "Wildcard complexity too high"
+STARS = f"{POINTS}: pattern exceeds maximum allowed wildcards"
+LARGEST = f"-{sys.float_info.max} and {sys.float_info.max}"
 NO_EXCLUSION = "Value of anything-but must be an array or single string/number value."
 
 
@@ -64,17 +69,19 @@ NO_EXCLUSION = "Value of anything-but must be an array or single string/number v
         ({"cidr": "10.0.0.0"}, "Malformed CIDR, one '/' required"),
         ({"cidr": "10.0.0.0/255.0.0.0"}, "Malformed CIDR, mask bits must be an integer"),
         ({"cidr": "10.0.0.256/8"}, "Nonstandard IP address: 10.0.0.256"),
-        ({"cidr": "10.0.0.0/33"}, "Nonstandard IP address: 10.0.0.0"),
+        ({"cidr": "10.0.0.0/33"}, "IPv4 mask bits must be < 32"),
         ({"wildcard": 1}, "wildcard match pattern must be a string"),
         ({"wildcard": "a**"}, "Consecutive wildcard characters are not allowed"),
         ({"wildcard": "a\\b"}, "Invalid escape character in a wildcard pattern"),
         ({"wildcard": "a\\"}, "Invalid escape character in a wildcard pattern"),
-        ({"wildcard": "*a*b*c*"}, "A wildcard pattern can not have more than 3 wildcards"),
-        ({"anything-but": {"wildcard": "*a*b*c*"}}, "A wildcard pattern can not have more than 3 wildcards"),
+        ({"wildcard": "*a*b*c*"}, STARS),
+        ({"anything-but": {"wildcard": "*a*b*c*"}}, STARS),
         ({"anything-but": {"exists": True}}, "Unsupported anything-but pattern: exists"),
-        ({"anything-but": {"prefix": False}}, "prefix match pattern must be a string"),
-        ({"anything-but": {"prefix": []}}, "prefix match pattern must be a string"),
-        ({"anything-but": []}, NO_EXCLUSION),
+        ({"anything-but": {"prefix": False}}, "prefix/suffix match pattern must be a string"),
+        ({"anything-but": {"prefix": []}}, "prefix/suffix match pattern must be a string"),
+        ({"anything-but": {"suffix": {"equals-ignore-case": "a"}}}, "prefix/suffix match pattern must be a string"),
+        ({"prefix": {"equals-ignore-case": 1}}, "equals-ignore-case match pattern must be a string"),
+        ({"anything-but": []}, MIXED),
         ({"anything-but": [{"prefix": "a"}]}, NO_EXCLUSION),
         ({"numeric": 1}, "Value of numeric must be an array."),
         ({"numeric": []}, "Invalid member in numeric match: ]"),
@@ -89,13 +96,63 @@ NO_EXCLUSION = "Value of anything-but must be an array or single string/number v
         ({"numeric": ["<", 2, ">", 1]}, "Too many elements in numeric expression"),
         ({"numeric": [">", 1, "<", 3, "<", 2]}, "Too many terms in numeric range expression"),
         ({"numeric": [">=", 1, "<=", 1]}, "Bottom must be less than top"),
-        ({"numeric": ["<", 10**9 + 1]}, "Value of < must be between -1000000000 and 1000000000, inclusive"),
-        ({"numeric": [">", -(10**400)]}, "Value of > must be between -1000000000 and 1000000000, inclusive"),
+        ({"numeric": [">", -(10**400)]}, f"Value of > must be between {LARGEST}, inclusive"),
     ],
     ids=lambda value: str(value)[:40],
 )
 def test_a_malformed_condition_is_refused(condition, reason):
     assert read_reason({"a": [condition]}) == reason
+
+
+@pytest.mark.parametrize(
+    ("condition", "reason"),
+    [
+        ({"cidr": "10.0.0.7/32"}, "IPv4 mask bits must be < 32"),
+        ({"cidr": "::1/128"}, "IPv6 mask bits must be < 128"),
+        ({"anything-but": [1, "a"]}, MIXED),
+    ],
+)
+def test_some_conditions_are_refused_only_in_a_new_policy(condition, reason):
+    text = json.dumps({"a": {"$or": [{"b": [1]}, {"c": [condition]}]}})
+    assert parser.parse(text, True)
+    with pytest.raises(InvalidParameter, match=reason):
+        parser.check_new(text)
+
+
+@pytest.mark.parametrize(
+    "marked",
+    [
+        '{"é":[1],"b":"^x"}',
+        '{"a":{"b":12^}}',
+        '{"a":[1,{"like":[^1]}]}',
+        '{"a":[{"exists":null^}]}',
+        '{"a":[{"anything-but":{"cidr":"^::/0"}}]}',
+        '{"a":[{"anything-but":{"prefix":["a",10^]}}]}',
+        '{"a":[{"anything-but":[1,"a"]^}]}',
+        '{"a":[{"numeric":["<>",10^]}]}',
+        '{"a":[{"numeric":[">"]^}]}',
+        '{"a":[{"numeric":[">",1,"<","^2"]}]}',
+        '{"a":[{"numeric":[">",1,">"^,2]}]}',
+        '{"a":[{"numeric":[">",2,"<",1]^}]}',
+        '{"$or":[{"a":[1]}]^}',
+        '{"$or":[{"a":[1]},{"b":[]^}]}',
+    ],
+)
+def test_a_refusal_quotes_the_policy_without_spaces_and_gives_the_column(marked):
+    text = marked.replace("^", "")
+    with pytest.raises(InvalidParameter) as refusal:
+        parser.check_new(json.dumps(json.loads(text), indent=2))
+    assert refusal.value.text.endswith(f'\n at [Source: (String)"{text}"; line: 1, column: {marked.index("^") + 1}]')
+
+
+def test_a_refusal_quotes_only_the_start_of_a_long_policy():
+    with pytest.raises(InvalidParameter, match=r'x"\[truncated 508 chars\]; line: 1, column: 7\]$'):
+        parser.parse(json.dumps({"a": "x" * 1_000}), False)
+
+
+def test_a_word_without_quotes_is_named():
+    with pytest.raises(InvalidParameter, match=r"(?s)JSON\. Unrecognized token 'red': was .*line: 2, column: 2\]$"):
+        parser.parse('{"a":\n[red-ish]}', False)
 
 
 def values(count):
@@ -120,12 +177,12 @@ LIMITS = {
     "depth multiplies": (lambda n: {"a": {"b": {"c": values(n)}}, "d": {"e": values(5)}}, 5, COMPLEX),
     "dots do not": (lambda n: {"a.b": values(n)}, 150, COMPLEX),
     "alternatives add up": (lambda n: {"a": values(10), "$or": [{"b": values(n)}, {"c": values(5)}]}, 10, COMPLEX),
-    "wildcards": (lambda n: {"a": [{"wildcard": "a*"}] * n}, 10, COMPLEX),
-    "three wildcards": (lambda n: {"a": [{"wildcard": "*a*b*"}] * n}, 3, COMPLEX),
-    "exclusions": (lambda n: {"a": [{"anything-but": "a"}] * n}, 10, COMPLEX),
-    "points add up": (lambda n: {"a": [{"wildcard": "a*"}] * n, "b": [{"wildcard": "a*"}] * 6}, 8, COMPLEX),
+    "wildcards": (lambda n: {"a": [{"wildcard": "a*"}] * n}, 10, POINTS),
+    "three wildcards": (lambda n: {"a": [{"wildcard": "*a*b*"}] * n}, 3, POINTS),
+    "exclusions": (lambda n: {"a": [{"anything-but": "a"}] * n}, 10, POINTS),
+    "points add up": (lambda n: {"a": [{"wildcard": "a*"}] * n, "b": [{"wildcard": "a*"}] * 6}, 8, POINTS),
     "depth": (nest, documents.DEPTH_MAX - 1, "nested deeper than 32 levels"),
-    "size": (lambda n: {"a": ["x" * (n - 11)]}, 262_144, "Filter policy can not be larger than 262144 bytes"),
+    "size": (lambda n: {"a": ["x" * (n - 11)]}, 262_144, "must be at most 262144 bytes long in UTF-8 encoding"),
 }
 
 
