@@ -148,10 +148,10 @@ NUMBERS = [
         number("ChangeMessageVisibility", "VisibilityTimeout", value, INVALID, ReceiptHandle="<handle>")
         for value in (-1, 43_201)
     ),
-    *(Meaning(f"MaxResults {value}", "ListQueues", {"MaxResults": value}) for value in (1, 1_000)),
+    *(Meaning(f"MaxResults {value}", "ListQueues", {"MaxResults": value}) for value in (0, 1, 1_000)),
     *(
         Meaning(f"MaxResults {value}", "ListQueues", {"MaxResults": value}, INVALID, "MaxResults")
-        for value in (-1, 0, 1_001)
+        for value in (-1, 1_001)
     ),
     Meaning("garbage token", "ListQueues", {"NextToken": "garbage", "MaxResults": 1}, INVALID),
     Meaning("unknown system attribute", "ReceiveMessage", {"QueueUrl": STANDARD, "AttributeNames": ["Nope"]}),

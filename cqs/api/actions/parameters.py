@@ -19,7 +19,8 @@ from cqs.errors import (
 from cqs.model import limits
 from cqs.shapes.batches import BatchResultErrorEntry
 
-_IF_PROVIDED = "Must be >= 0 and <= {}, if provided."
+_WAIT_RULE = "Must be >= 0 and <= {}, if provided."
+_HIDE_RULE = "Must be between 0 and {}, if provided."
 
 
 class Entry(Protocol):
@@ -47,14 +48,14 @@ def read_receive(count: int | None, visibility_s: int | None, wait_s: int | None
         raise InvalidParameterValue.of(count, "MaxNumberOfMessages", reason)
     return (
         count or 1,
-        None if visibility_s is None else visibility_ms(visibility_s),
-        None if wait_s is None else _milliseconds("WaitTimeSeconds", wait_s, limits.WAIT_S_MAX, _IF_PROVIDED),
+        None if visibility_s is None else visibility_ms(visibility_s, _HIDE_RULE),
+        None if wait_s is None else _milliseconds("WaitTimeSeconds", wait_s, limits.WAIT_S_MAX, _WAIT_RULE),
     )
 
 
-def visibility_ms(seconds: int) -> int:
+def visibility_ms(seconds: int, reason: str = "VisibilityTimeout must be an integer between 0 and {}.") -> int:
     """Checks VisibilityTimeout, and converts it to milliseconds."""
-    return _milliseconds("VisibilityTimeout", seconds, limits.VISIBILITY_S_MAX, _IF_PROVIDED)
+    return _milliseconds("VisibilityTimeout", seconds, limits.VISIBILITY_S_MAX, reason)
 
 
 def delay_ms(seconds: int | None, seconds_max: int = limits.DELAY_S_MAX) -> int | None:
@@ -64,10 +65,13 @@ def delay_ms(seconds: int | None, seconds_max: int = limits.DELAY_S_MAX) -> int 
 
 
 def page_limit(results: int | None) -> int | None:
-    if results is not None and not 1 <= results <= limits.LIST_RESULTS_MAX:
-        reason = f"Must be between 1 and {limits.LIST_RESULTS_MAX}, if provided."
-        raise InvalidParameterValue.of(results, "MaxResults", reason)
-    return results
+    """Checks MaxResults, of which 0 counts as not given."""
+    if results is not None and not 0 <= results <= limits.LIST_RESULTS_MAX:
+        raise InvalidParameterValue(
+            "Value for parameter MaxResults is invalid. "
+            f"Reason: MaxResults must be an integer between 1 and {limits.LIST_RESULTS_MAX}."
+        )
+    return results or None
 
 
 def check_entries(batch: Batch) -> list[str]:
