@@ -19,6 +19,8 @@ CALLS_MAX = 8
 """The most calls under way at once, for one action and queue."""
 _ENTRY_ERRORS = ("InvalidParameterValue", "MissingParameter", "SerializationException")
 """The error codes with which one bad entry can fail a whole batch, as a FIFO message without a group does."""
+_LIST_ERROR = "Message attribute list values"
+"""Begins the text of another such error, whose code has many other causes."""
 
 
 class BatchResult[T](msgspec.Struct, rename="pascal"):
@@ -119,7 +121,7 @@ class BatchCaller(Caller):
                     action.name, backlog.queue_url, body, action.result, may_repeat=len(repeatable) == len(batch)
                 )
         except CallFailed as error:
-            if error.code in _ENTRY_ERRORS and len(batch) > 1:
+            if (error.code in _ENTRY_ERRORS or _LIST_ERROR in str(error)) and len(batch) > 1:
                 for entry in batch:
                     await self._call_batch(backlog, [entry])
             elif error.is_in_doubt and self._settings.attempts > 1 and 0 < len(repeatable) < len(batch):

@@ -7,9 +7,11 @@ from enum import Enum, auto
 from cqs.model import limits
 from cqs.model.message import Attribute
 
-_NUMBER = re.compile(r"[+-]?(\d++(?:\.\d*+)?|\.\d++)(?:[eE][+-]?0*\d{1,10})?", re.ASCII)
+_NUMBER = re.compile(r"[+-]?(\d++(?:\.\d*+)?|\.\d++)(?:[eE][+-]?(?=\d)0*+\d{0,10})?", re.ASCII)
 """Matching takes linear time: a value has up to a million digits. The exponent is one that Decimal can hold."""
 _EXACT = Context(prec=limits.NUMBER_DIGITS_MAX)
+GROWTH_MAX = limits.NUMBER_DIGITS_MAX - limits.NUMBER_EXPONENT_MIN + 1
+"""The longest normal spelling has this many characters more than the shortest number."""
 
 
 class Fault(Enum):
@@ -20,14 +22,14 @@ class Fault(Enum):
     RANGE = auto()
 
 
-def find_fault(text: str) -> Fault | None:
+def find_fault(text: str, exponent_max: int = limits.NUMBER_EXPONENT_MAX) -> Fault | None:
     """Returns the text's fault, if it has one. Leading and trailing zeros do not count towards the precision."""
     if not (match := _NUMBER.fullmatch(text)):
         return Fault.NOT_A_NUMBER
     digits = match[1].replace(".", "").strip("0")
     if len(digits) > limits.NUMBER_DIGITS_MAX:
         return Fault.PRECISION
-    if digits and not limits.NUMBER_EXPONENT_MIN <= Decimal(text).adjusted() < limits.NUMBER_EXPONENT_MAX:
+    if digits and not limits.NUMBER_EXPONENT_MIN <= Decimal(text).adjusted() < exponent_max:
         return Fault.RANGE
     return None
 

@@ -1,14 +1,12 @@
 """Rules for a message to be sent: pure checks of a client's input against its queue, with SQS's error texts."""
 
 import re
-from collections.abc import Sequence
-from decimal import Decimal, InvalidOperation
 from hashlib import sha256
 
 import msgspec
 
 from cqs.errors import NO_DEDUP_ID, InvalidMessageContents, InvalidParameterValue, MissingParameter
-from cqs.model import limits
+from cqs.model import limits, numbers
 from cqs.model.invocation import Invocation
 from cqs.model.jobs.job_id import is_job_id, remove_job_id
 from cqs.model.message import Attribute
@@ -18,6 +16,14 @@ NUMBER = re.compile(r"[+-]?(\d+(\.\d*)?|\.\d+)([eE][+-]?\d{1,4})?", re.ASCII)
 """Matches the value of a Number attribute. The pattern is unambiguous, so that matching takes linear time: a value has
 up to a million digits."""
 ID_RULE = "can only include alphanumeric and punctuation characters. 1 to 128 in length."
+USER, SYSTEM = "(user)", "system"
+"""The two kinds of attributes, as SQS's texts name them."""
+_WRONG_QUEUE_TYPE = "The request include parameter that is not valid for this queue type."
+_CHARACTERS = "#x9 | #xA | #xD | [#x20-#xD7FF] | [#xE000-#xFFFD] | [#x10000-#x10FFFF]"
+_NUMBER_RULES = {
+    numbers.Fault.PRECISION: f"must contain fewer than {limits.NUMBER_DIGITS_MAX} precision digits",
+    numbers.Fault.RANGE: f"must be between 10^{limits.NUMBER_EXPONENT_MIN} and 10^{limits.NUMBER_EXPONENT_MAX}",
+}
 
 
 class MessageInput(msgspec.Struct, frozen=True, gc=False):
@@ -46,63 +52,78 @@ def size_of(given: MessageInput) -> int:
 
 
 def check_copy(given: MessageInput, settings: Settings) -> None:
-    """Checks a resent or imported message as `check` does, but a job's id does not count towards the limits."""
+    """Checks a resent or imported message as `check` does, but a job's id does not count towards the limits, and its
+    numbers may be as a queue has stored them."""
     added = [one for one in given.attributes if is_job_id(one)]
     for one in added:
         check_attribute(one)
-    if len(added) == 1:
-        given = msgspec.structs.replace(given, attributes=remove_job_id(given.attributes))
-    check(given, settings)
+    own = remove_job_id(given.attributes) if len(added) == 1 else given.attributes
+    check(msgspec.structs.replace(given, attributes=tuple(map(_excuse_number, own))), settings)
 
 
-def check(given: MessageInput, settings: Settings) -> None:
-    """Checks that a queue with these settings takes the message, and raises SQS's error if it does not."""
+def _excuse_number(attribute: Attribute) -> Attribute:
+    """Returns zeros in place of a number that may have been stored. Normalizing may have made it longer than it was
+    sent, and earlier releases took numbers ten times as large."""
+    value, is_number = attribute.value, attribute.data_type.startswith("Number")
+    if not is_number or numbers.find_fault(value.decode(errors="replace"), limits.NUMBER_EXPONENT_MAX + 1):
+        return attribute
+    return msgspec.structs.replace(attribute, value=b"0" * max(1, len(value) - numbers.GROWTH_MAX))
+
+
+def check(given: MessageInput, settings: Settings, is_entry: bool = False) -> None:
+    """Checks that a queue with these settings takes the message, and raises SQS's error if it does not. SQS words some
+    errors differently if the message `is_entry` of a batch."""
     body = given.body
     if not body:
         raise MissingParameter.named("MessageBody")
     if is_ascii := body.isascii():
         for character in () if given.is_printable else limits.BAD_ASCII:
             if character in body:
-                raise InvalidMessageContents
+                _check_body(body)
     else:
-        _check_text(body)
+        _check_body(body)
     if given.trace_header is not None:
         _check_trace_header(given.trace_header)
     if given.attributes:
-        _check_attributes(given.attributes)
+        if (count := len(given.attributes)) > limits.ATTRIBUTES_MAX:
+            raise InvalidParameterValue(
+                f"Number of message attributes [{count}] exceeds the allowed maximum [{limits.ATTRIBUTES_MAX}]."
+            )
+        for attribute in given.attributes:
+            check_attribute(attribute)
     if (len(body) if is_ascii and not given.attributes else size_of(given)) > settings.message_size_max:
         raise InvalidParameterValue(
-            f"One or more parameters are invalid. Reason: Message must be shorter than "
-            f"{settings.message_size_max} bytes."
+            f"One or more parameters {'cannot be validated' if is_entry else 'are invalid'}. "
+            f"Reason: Message must be shorter than {settings.message_size_max} bytes."
         )
+    if settings.is_fifo and not given.group:
+        raise MissingParameter.named("MessageGroupId")
     if given.group is not None:
-        check_id("MessageGroupId", given.group)
+        check_id("MessageGroupId", given.group, is_entry)
     if settings.is_fifo:
-        _check_fifo(given, settings)
+        _check_fifo(given, settings, is_entry)
     elif given.dedup_id:
-        raise InvalidParameterValue.of(
-            given.dedup_id,
-            "MessageDeduplicationId",
-            "The request include parameter that is not valid for this queue type.",
-        )
+        raise _refuse_id(given.dedup_id, "MessageDeduplicationId", _WRONG_QUEUE_TYPE, is_entry)
 
 
 def check_attempt(settings: Settings, attempt_id: str) -> None:
     """Checks a receive's attempt id, which only a FIFO queue takes. Raises InvalidParameterValue."""
     if attempt_id and not settings.is_fifo:
-        raise InvalidParameterValue.of(
-            attempt_id,
-            "ReceiveRequestAttemptId",
-            "The request include parameter that is not valid for this queue type.",
-        )
+        raise InvalidParameterValue.of(attempt_id, "ReceiveRequestAttemptId", _WRONG_QUEUE_TYPE)
     if attempt_id:
         check_id("ReceiveRequestAttemptId", attempt_id)
 
 
-def check_id(parameter: str, value: str) -> None:
+def check_id(parameter: str, value: str, is_entry: bool = False) -> None:
     """Checks a group, deduplication or attempt id: 1 to 128 printable ASCII characters, no space."""
     if not limits.GROUP_OR_DEDUP_ID.fullmatch(value):
-        raise InvalidParameterValue.of(value, parameter, f"{parameter} {ID_RULE}")
+        raise _refuse_id(value, parameter, f"{parameter} {ID_RULE}", is_entry)
+
+
+def _refuse_id(value: str, parameter: str, reason: str, is_entry: bool) -> InvalidParameterValue:
+    if is_entry:
+        return InvalidParameterValue(reason.removesuffix("."))
+    return InvalidParameterValue.of(value, parameter, reason)
 
 
 def dedup_id_of(given: MessageInput, settings: Settings) -> str:
@@ -113,89 +134,100 @@ def dedup_id_of(given: MessageInput, settings: Settings) -> str:
     return sha256(given.body.encode()).hexdigest()
 
 
-def _check_fifo(given: MessageInput, settings: Settings) -> None:
-    if given.group is None:
-        raise MissingParameter.named("MessageGroupId")
+def _check_fifo(given: MessageInput, settings: Settings, is_entry: bool) -> None:
     if given.dedup_id is not None:
-        check_id("MessageDeduplicationId", given.dedup_id)
+        check_id("MessageDeduplicationId", given.dedup_id, is_entry)
     elif not settings.is_content_dedup:
         raise InvalidParameterValue(NO_DEDUP_ID)
     if given.delay_ms:
-        raise InvalidParameterValue.of(
-            given.delay_ms // 1000,
-            "DelaySeconds",
-            "The request include parameter that is not valid for this queue type.",
+        raise InvalidParameterValue.of(given.delay_ms // 1000, "DelaySeconds", _WRONG_QUEUE_TYPE)
+
+
+def _check_body(body: str) -> None:
+    if not body.isprintable() and (found := limits.BAD_CHARACTER.search(body)):
+        raise InvalidMessageContents(
+            f"Invalid binary character {_quote(found)} was found in the message body, "
+            f"the set of allowed characters is {_CHARACTERS}."
         )
 
 
 def _check_trace_header(text: str) -> None:
-    _check_text(text)
+    _check_text("AWSTraceHeader", text, SYSTEM)
     if len(text) > limits.TRACE_HEADER_MAX:
         raise InvalidParameterValue(
-            f"Message (system) attribute 'AWSTraceHeader' must have at most {limits.TRACE_HEADER_MAX} characters."
+            f"Message system attribute 'AWSTraceHeader' must have at most {limits.TRACE_HEADER_MAX} characters."
         )
 
 
-def _check_text(text: str) -> None:
-    if not text.isprintable() and limits.BAD_CHARACTER.search(text):
-        raise InvalidMessageContents
-
-
-def _check_attributes(attributes: Sequence[Attribute]) -> None:
-    if len(attributes) > limits.ATTRIBUTES_MAX:
-        raise InvalidParameterValue(
-            f"Number of message attributes [{len(attributes)}] exceeds the allowed maximum [{limits.ATTRIBUTES_MAX}]."
-        )
-    for attribute in attributes:
-        check_attribute(attribute)
-
-
-def check_attribute(attribute: Attribute) -> None:
-    """Checks the name, type and value of a message attribute. Raises InvalidParameterValue."""
-    name = attribute.name
+def check_attribute(attribute: Attribute, kind: str = USER) -> None:
+    """Checks the name, type and value of a USER or SYSTEM attribute. Raises InvalidParameterValue."""
+    name, data_type = attribute.name, attribute.data_type
     if not limits.ATTRIBUTE_NAME.fullmatch(name):
-        raise InvalidParameterValue(_name_fault(name))
-    if len(attribute.data_type) > limits.ATTRIBUTE_TYPE_MAX or not limits.ATTRIBUTE_TYPE.fullmatch(attribute.data_type):
-        raise InvalidParameterValue(
-            f"The type of message (user) attribute '{name}' is invalid. You must use only the following supported "
-            "type prefixes: Binary, Number, String."
-        )
+        raise InvalidParameterValue(_explain_name(name))
+    if len(data_type) > limits.ATTRIBUTE_TYPE_MAX or not limits.ATTRIBUTE_TYPE.fullmatch(data_type):
+        raise refuse_type(name, data_type, kind)
     if not attribute.value:
-        kind = attribute.data_type.partition(".")[0]
         raise InvalidParameterValue(
-            f"Message (user) attribute '{name}' must contain a non-empty value of type '{kind}'."
+            f"Message {kind} attribute '{name}' must contain a non-empty value of type '{data_type}'."
         )
-    if attribute.is_binary:
+    if data_type.startswith("Binary"):
         return
     text = attribute.value.decode(errors="surrogatepass")
-    try:
-        _check_text(text)
-    except InvalidMessageContents as error:
-        raise InvalidParameterValue(f"Message (user) attribute '{name}': {error}") from error
-    if attribute.data_type.startswith("Number"):
-        _check_number(name, text)
+    _check_text(name, text, kind)
+    if data_type.startswith("Number") and (fault := numbers.find_fault(text)):
+        if fault is numbers.Fault.NOT_A_NUMBER:
+            raise InvalidParameterValue(f"Can't cast the value of message {kind} attribute '{name}' to a number.")
+        raise InvalidParameterValue(f"Message {kind} attribute '{name}' number value [{text}] {_NUMBER_RULES[fault]}.")
 
 
-def _name_fault(name: str) -> str:
-    if name.lower().startswith(("aws.", "amazon.")):
-        return f"You can't use message attribute names beginning with 'AWS.' or 'Amazon.': '{name}' is reserved."
-    if len(name) > limits.ATTRIBUTE_NAME_MAX:
-        return f"Length of message attribute name must be less than {limits.ATTRIBUTE_NAME_MAX} bytes."
-    return (
-        f"Message (user) attribute name '{name}' is invalid: use letters, digits, underscore, hyphen and period, "
-        "without a period at the start or the end, or two in a row."
+def refuse_type(name: str, data_type: str, kind: str) -> InvalidParameterValue:
+    """Returns the error for an attribute whose data type is not valid."""
+    if not data_type:
+        return InvalidParameterValue(f"Message {kind} attribute '{name}' must contain a non-empty attribute type.")
+    if len(data_type) > limits.ATTRIBUTE_TYPE_MAX:
+        return InvalidParameterValue(
+            f"Message {kind} attribute type must be shorter than {limits.ATTRIBUTE_TYPE_MAX} bytes."
+        )
+    if found := limits.BAD_CHARACTER.search(data_type):
+        return InvalidParameterValue(
+            f"Message {kind} attribute '{name}' type contains invalid binary character {_quote(found)}. "
+            f"You must use only the following sets of supported characters: {_CHARACTERS}."
+        )
+    return InvalidParameterValue(
+        f"The type of message {kind} attribute '{name}' is invalid. You must use only the following supported "
+        "type prefixes: Binary, Number, String."
     )
 
 
-def _check_number(name: str, text: str) -> None:
-    fault = InvalidParameterValue(f"Can't cast the value of message (user) attribute '{name}' to a number.")
-    if not NUMBER.fullmatch(text):
-        raise fault
-    try:
-        number = Decimal(text)
-    except InvalidOperation as error:
-        raise fault from error
-    digits = len(bytes(number.as_tuple().digits).rstrip(b"\0"))
-    is_in_range = number == 0 or limits.NUMBER_EXPONENT_MIN <= number.adjusted() <= limits.NUMBER_EXPONENT_MAX
-    if digits > limits.NUMBER_DIGITS_MAX or not is_in_range:
-        raise fault
+def _check_text(name: str, text: str, kind: str) -> None:
+    if not text.isprintable() and (found := limits.BAD_CHARACTER.search(text)):
+        raise InvalidParameterValue(
+            f"Message {kind} attribute '{name}' value contains invalid binary character {_quote(found)}. "
+            f"You must use only the following supported characters: {_CHARACTERS}."
+        )
+
+
+def _explain_name(name: str) -> str:
+    if not name:
+        return "The request must contain non-empty message (user) attribute names."
+    if name.lower().startswith(("aws.", "amazon.")):
+        return (
+            "You can't use message attribute names beginning with 'AWS.' or 'Amazon'. "
+            "These strings are reserved for internal use."
+        )
+    if len(name) > limits.ATTRIBUTE_NAME_MAX:
+        rule = f"must be shorter than {limits.ATTRIBUTE_NAME_MAX} bytes"
+    elif found := re.search(r"[^\w.-]", name):
+        rule = (
+            f"contains invalid non-alphanumeric character {_quote(found)}. "
+            "You can use only alphanumeric characters, hyphens (-), underscores (_), or periods (.)"
+        )
+    elif "." in (name[0], name[-1]):
+        rule = f"must not {'begin' if name[0] == '.' else 'end'} with character '.'"
+    else:
+        rule = "must not have successive '.' characters"
+    return f"Message (user) attribute name {rule}."
+
+
+def _quote(character: re.Match[str]) -> str:
+    return f"'#x{ord(character[0]):X}'"

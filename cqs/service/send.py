@@ -29,11 +29,11 @@ import structlog
 
 from cqs.coherence.paths.shard_router import call_by_shard
 from cqs.errors import QueueDoesNotExist, SqsError
-from cqs.model import digests, limits
+from cqs.model import digests, limits, numbers
 from cqs.model.ids import texts_of
 from cqs.model.invocation import Invocation
 from cqs.model.jobs.job_id import read_job_id
-from cqs.model.message import Attribute, Message
+from cqs.model.message import Message
 from cqs.model.queue import DedupScope, Queue, Settings
 from cqs.model.sharding.routing import find_shard
 from cqs.service import message_rules
@@ -56,7 +56,6 @@ class Sent(msgspec.Struct, frozen=True, gc=False):
     message_id: str
     md5_of_body: str
     md5_of_attributes: str = ""
-    md5_of_system_attributes: str = ""
     sequence: int = 0
     is_duplicate: bool = False
     """Whether a pool already had a message with the same deduplication key. `message_id` is then that message's."""
@@ -123,10 +122,14 @@ async def send_batch(
     return [next(sent) if result is None else result for result in results]
 
 
-def check(engine: Engine, queue: Queue, given: MessageInput) -> MessageInput:
-    """Checks a message against the rules of its queue, and returns it as it is to be stored. Raises the SqsError of the
-    rule that it violates."""
-    message_rules.check(given, queue.settings)
+def check(engine: Engine, queue: Queue, given: MessageInput, is_entry: bool = False) -> MessageInput:
+    """Checks a message against the rules of its queue, and returns it as it is to be stored, with normalized numbers.
+    Raises as `message_rules.check`."""
+    message_rules.check(given, queue.settings, is_entry)
+    for attribute in given.attributes:
+        if attribute.data_type.startswith("Number"):
+            given = msgspec.structs.replace(given, attributes=numbers.normalize_attributes(given.attributes))
+            break
     return given if queue.pool is None or engine.tuning.is_strict else _check_for_pool(engine, queue, given)
 
 
@@ -351,15 +354,10 @@ def _build_results(messages: Sequence[Message], addresses: Sequence[int], sequen
             next(message_ids),
             message.md5.hex(),
             digests.of_attributes(message.attributes) if message.attributes else "",
-            _md5_of_trace(message.trace_header) if message.trace_header else "",
             next(numbers),
         )
         for message in messages
     ]
-
-
-def _md5_of_trace(header: str) -> str:
-    return digests.of_attributes((Attribute("AWSTraceHeader", "String", header.encode()),))
 
 
 __all__ = ["MessageInput", "Sent", "send", "send_all", "send_batch", "send_checked", "send_copy"]

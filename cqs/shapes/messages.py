@@ -20,7 +20,8 @@ class MessageAttributeValue(Output, frozen=True, kw_only=True, gc=False):
     binary_value: bytes | None = None
     string_list_values: list[str] | None = None
     binary_list_values: list[bytes] | None = None
-    data_type: str
+    data_type: str = ""
+    """Required. Its absence fails only its own entry of a batch, so it is not checked when the request is decoded."""
 
 
 class SendMessageRequest(Shape, frozen=True, kw_only=True, gc=False):

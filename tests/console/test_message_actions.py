@@ -51,7 +51,7 @@ async def test_a_message_is_sent_with_all_it_can_carry(desk: Desk, orders: Queue
         ({"body": "a\x00b"}, "a character that a message can't have"),
         ({"body": "x" * 2_000}, "Message must be shorter than 1024 bytes"),
         ({"body": "x", "delay": "16 m"}, "Delay: 0 s to 15 m"),
-        ({"body": "x", "attribute_name": "AWS.x"}, "is reserved"),
+        ({"body": "x", "attribute_name": "AWS.x"}, "are reserved"),
         ({"body": "x", "attribute_name": "n", "attribute_type": "Number", "attribute_value": "x"}, "to a number"),
         ({"body": "x", "attribute_name": "n", "attribute_type": "Binary", "attribute_value": "?"}, "must be base64"),
         ({"body": "x", "group": "a b"}, "A message group has"),

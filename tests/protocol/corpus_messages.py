@@ -48,7 +48,7 @@ MESSAGES = [
     send("one byte too many", INVALID, "Message must be shorter than 1048576 bytes.", body="<full>x"),
     send("attribute's bytes count", INVALID, "must be shorter", body="<full>", MessageAttributes={"a": TEXT}),
     *(
-        send(f"body with {ord(character):#x}", CONTENTS, "Invalid characters found", body=f"a{character}b")
+        send(f"body with {ord(character):#x}", CONTENTS, f"'#x{ord(character):X}' was found", body=f"a{character}b")
         for character in "\0\1\b\v\f\x1f\ufffe\uffff"
     ),
     *(
@@ -66,10 +66,11 @@ MESSAGES = [
     ),
     attribute("a", {"DataType": "Number.x", "StringValue": "1" * 38}),
     attribute("a", {"DataType": "Number", "StringValue": "001" + "0" * 50 + ".00"}),
-    attribute("a", {"DataType": "Number", "StringValue": "1" * 39}, INVALID, "to a number"),
+    attribute("a", {"DataType": "Number", "StringValue": "1" * 39}, INVALID, "fewer than 38 precision digits."),
+    attribute("a", {"DataType": "Number", "StringValue": "1" * 1_000_000}, INVALID, "precision digits."),
     *(
         attribute("a", {"DataType": "Number", "StringValue": value}, INVALID, "to a number")
-        for value in ("x", "1" * 1_000_000 + "x", "1" * 1_000_000, "1." + "1" * 1_000_000 + "x", "." * 1_000_000)
+        for value in ("x", "1" * 1_000_000 + "x", "1e" + "9" * 1_000_000, "1." + "1" * 1_000_000 + "x", "." * 1_000_000)
     ),
     attribute("a", {"DataType": "Number", "StringValue": "\u0665"}, INVALID, "to a number"),
     attribute(
@@ -86,7 +87,7 @@ MESSAGES = [
         attribute("a", {"DataType": f"String.a{character}b", "StringValue": "x"}, INVALID, "type")
         for character in "\0\x1b\ufffe"
     ),
-    attribute("a", {"StringValue": "x"}, MISSING, "DataType"),
+    attribute("a", {"StringValue": "x"}, INVALID, "must contain a non-empty attribute type."),
     send("ten attributes", MessageAttributes={f"a{i}": TEXT for i in range(10)}),
     send(
         "eleven attributes",
@@ -95,19 +96,20 @@ MESSAGES = [
         MessageAttributes={f"a{i}": TEXT for i in range(11)},
     ),
     *(
-        attribute(
-            "a", {"DataType": kind, "StringValue": f"a{character}b"}, INVALID, "attribute 'a': Invalid characters"
-        )
+        attribute("a", {"DataType": kind, "StringValue": f"a{character}b"}, INVALID, "'a' value contains invalid")
         for kind in ("String", "String.x", "Number")
         for character in "\0\x1b\ufffe"
     ),
     traced("trace header", "Root=1"),
-    traced("longest trace header", "t" * 4_096),
+    traced("longest trace header", "Root=".ljust(4_096, "t")),
     traced(
-        "trace header that is too long", "t" * 4_097, INVALID, "'AWSTraceHeader' must have at most 4096 characters."
+        "trace header that is too long",
+        "Root=".ljust(4_097, "t"),
+        INVALID,
+        "'AWSTraceHeader' must have at most 4096 characters.",
     ),
-    traced("trace header that is no string", "1", INVALID, kind="Number"),
-    *(traced(f"trace header with {ord(character):#x}", f"a{character}b", CONTENTS) for character in "\0\x1b\ufffe"),
+    traced("trace header that is no string", "1", kind="Number"),
+    *(traced(f"trace header with {ord(character):#x}", f"a{character}b", INVALID) for character in "\0\x1b\ufffe"),
     send("other system attribute", INVALID, MessageSystemAttributes={"SenderId": TEXT}),
     send("no group", MISSING, "MessageGroupId", url=FIFO),
     send("no deduplication", INVALID, "ContentBasedDeduplication", url=FIFO, MessageGroupId="g"),

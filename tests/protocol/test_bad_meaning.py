@@ -93,7 +93,7 @@ async def test_batch_of_bad_entries_only_is_a_success_with_failures() -> None:
     assert (reply.status, answer.keys()) == (200, {"Failed"})
     assert {entry["Id"]: entry["Code"] for entry in answer["Failed"]} == {
         "bytes": "InvalidMessageContents",
-        "empty": "MissingParameter",
+        "empty": "EmptyValue",
         "delay": "InvalidParameterValue",
         "type": "InvalidParameterValue",
     }

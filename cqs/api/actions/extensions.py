@@ -111,7 +111,7 @@ async def resend_message(context: Context, request: ResendMessageRequest) -> Res
     given = request.message_attributes
     edits = by_id.Edits(
         body=request.message_body,
-        attributes=None if given is None else parse_attributes(given),
+        attributes=None if given is None else parse_attributes(given, "ResendMessage"),
         delay_ms=parameters.delay_ms(request.delay_seconds),
         group=request.message_group_id,
         dedup_id=request.message_deduplication_id,

@@ -86,7 +86,7 @@ def _parse_copy(entry: ImportEntry) -> importing.Imported:
 def _parse_input(entry: ImportEntry) -> MessageInput:
     return MessageInput(
         body=entry.message_body,
-        attributes=parse_attributes(entry.message_attributes),
+        attributes=parse_attributes(entry.message_attributes, "ImportMessages"),
         trace_header=entry.trace_header,
         group=entry.message_group_id,
         dedup_id=entry.message_deduplication_id,

@@ -5,16 +5,20 @@ requested     All  *  .*     all attributes
               name           that one
 """
 
+import re
 from collections.abc import Mapping, Sequence
 
 from cqs.api.request import Head
-from cqs.errors import InvalidParameterValue
-from cqs.model import limits
+from cqs.errors import InvalidParameterValue, UnsupportedOperation
+from cqs.model import digests, limits
 from cqs.model.message import Attribute, Message, format_sequence
+from cqs.service.message_rules import SYSTEM, USER, check_attribute, refuse_type
 from cqs.shapes.messages import MessageAttributeValue, ReceiveMessageRequest
 
 TRACE_HEADER = "AWSTraceHeader"
 TRACE_ID = b"x-amzn-trace-id"
+_ROOT = re.compile(r"(?:^|;) *Root=[^; ]")
+"""Finds the field that makes a text an X-Ray header."""
 _ALL = frozenset({"All", "*", ".*"})
 SYSTEM_ATTRIBUTES = frozenset(
     {
@@ -31,24 +35,39 @@ SYSTEM_ATTRIBUTES = frozenset(
 )
 
 
-def parse_attributes(values: Mapping[str, MessageAttributeValue]) -> tuple[Attribute, ...]:
-    """Converts message attributes from their wire form. Raises InvalidParameterValue when a value is not in the field
-    of its type; the service checks all other rules."""
-    return tuple(_parse(name, value) for name, value in values.items())
+def parse_attributes(
+    values: Mapping[str, MessageAttributeValue], action: str, kind: str = USER
+) -> tuple[Attribute, ...]:
+    """Converts attributes from their wire form. Raises UnsupportedOperation for a list, and InvalidParameterValue when
+    a value is not in the field of its type; the service checks all other rules."""
+    for value in values.values():
+        if value.string_list_values or value.binary_list_values:
+            raise UnsupportedOperation(f"Message attribute list values in {action} operation are not supported.")
+    return tuple(
+        parse_value(name, one.data_type, one.string_value, one.binary_value, kind) for name, one in values.items()
+    )
 
 
-def parse_trace_header(values: Mapping[str, MessageAttributeValue]) -> str:
+def parse_trace_header(values: Mapping[str, MessageAttributeValue], action: str) -> str | None:
     """Returns the trace header among a send's system attributes, which must not be empty. AWSTraceHeader is the only
-    system attribute that can be sent."""
+    one that can be sent. As on SQS, a valid attribute that is not a String with an X-Ray header is dropped."""
+    attributes = parse_attributes(values, action, SYSTEM)
     for name in values:
         if name != TRACE_HEADER:
-            raise InvalidParameterValue.of(name, "MessageSystemAttributeName", f"Only {TRACE_HEADER} can be sent.")
-    value = values[TRACE_HEADER]
-    if value.data_type != "String" or not value.string_value:
-        raise InvalidParameterValue(
-            f"Message (system) attribute '{TRACE_HEADER}' must contain a non-empty value of type 'String'."
-        )
-    return value.string_value
+            raise InvalidParameterValue(f"Message system attribute name '{name}' is invalid.")
+    (header,) = attributes
+    check_attribute(header, SYSTEM)
+    text = header.value.decode() if header.data_type == "String" else ""
+    return text if _ROOT.search(text) else None
+
+
+def digest_as_sent(values: Mapping[str, MessageAttributeValue], of_stored: str = "") -> str:
+    """Returns the digest of valid attributes as they were sent, which is what SDKs verify. `of_stored` is the digest of
+    the stored ones, which differs only if a number was normalized."""
+    for value in values.values():
+        if not of_stored or value.data_type.startswith("Number"):
+            return digests.of_attributes(parse_attributes(values, ""))
+    return of_stored
 
 
 def find_trace_header(head: Head) -> str | None:
@@ -120,25 +139,16 @@ def to_wire(attributes: Sequence[Attribute]) -> dict[str, MessageAttributeValue]
     }
 
 
-def _parse(name: str, value: MessageAttributeValue) -> Attribute:
-    if value.string_list_values or value.binary_list_values:
-        raise InvalidParameterValue(f"Message attribute list values are not supported: '{name}'.")
-    return parse_value(name, value.data_type, value.string_value, value.binary_value)
-
-
-def parse_value(name: str, data_type: str, text: str | None, data: bytes | None) -> Attribute:
-    """Converts one attribute from its wire form. Raises as `parse_attributes` does."""
-    kind = data_type.partition(".")[0]
+def parse_value(name: str, data_type: str, text: str | None, data: bytes | None, kind: str = "") -> Attribute:
+    """Converts one attribute from its wire form. Raises InvalidParameterValue as `parse_attributes` does: with SQS's
+    text for a USER or SYSTEM attribute, and without a kind with SNS's."""
+    base = data_type.partition(".")[0]
+    field, misplaced = ("Binary", text) if base == "Binary" else ("String", data)
+    if not misplaced:
+        return Attribute(name, data_type, text.encode() if text else data or b"")
+    subject = f"Message {kind} attribute '{name}'" if kind else f"The message attribute '{name}'"
     if text and data:
-        raise InvalidParameterValue(f"Message (user) attribute '{name}' has multiple values.")
-    if kind == "Binary":
-        if text:
-            raise _wrong_field(name, kind, "Binary")
-        return Attribute(name, data_type, data or b"")
-    if data:
-        raise _wrong_field(name, kind, "String")
-    return Attribute(name, data_type, text.encode() if text else b"")
-
-
-def _wrong_field(name: str, kind: str, field: str) -> InvalidParameterValue:
-    return InvalidParameterValue(f"The message attribute '{name}' with type '{kind}' must use field '{field}'.")
+        raise InvalidParameterValue(f"{subject} must have a single value.")
+    if kind and not limits.ATTRIBUTE_TYPE.fullmatch(data_type):
+        raise refuse_type(name, data_type, kind)
+    raise InvalidParameterValue(f"{subject} with type '{base}' must use field '{field}'.")

@@ -6,10 +6,24 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from cqs.api.actions import parameters
-from cqs.api.actions.message_attributes import TRACE_ID, find_trace_header, parse_attributes, parse_trace_header
+from cqs.api.actions.message_attributes import (
+    TRACE_ID,
+    digest_as_sent,
+    find_trace_header,
+    parse_attributes,
+    parse_trace_header,
+)
 from cqs.api.call import LARGE_BYTES, Call, Group, Outcome, Verb
+from cqs.api.errors import RequestEntityTooLarge
 from cqs.api.invocations import identify_messages, read_attempt
-from cqs.errors import NO_DEDUP_ID, BatchRequestTooLong, InvalidParameterValue, MissingParameter, SqsError
+from cqs.errors import (
+    NO_DEDUP_ID,
+    BatchRequestTooLong,
+    InvalidParameterValue,
+    MissingParameter,
+    SqsError,
+    UnsupportedOperation,
+)
 from cqs.model import limits
 from cqs.model.invocation import Invocation
 from cqs.model.message import format_sequence
@@ -28,14 +42,15 @@ from cqs.shapes.messages import SendMessageRequest, SendMessageResult
 from cqs.shapes.pools import SentEntry, SentResult
 
 _BACKSLASH = ord("\\")
+_HUGE_BYTES = 2 * limits.MESSAGE_SIZE_MAX
+"""SQS refuses a message of this size with status 413, whatever else is wrong with it."""
 type _Entry = SendMessageRequest | SendMessageBatchRequestEntry
 
 
 class _Batch(NamedTuple):
-    """Holds a batch whose entries were read. `checked` has each parsed entry with its message, or the error of the rule
-    that it violates. `failed` has the entries that could not be parsed."""
+    """Holds a batch that was read. `checked` has each valid entry with its message, and `failed` the others."""
 
-    checked: list[tuple[SendMessageBatchRequestEntry, MessageInput | SqsError]]
+    checked: list[tuple[SendMessageBatchRequestEntry, MessageInput]]
     failed: list[BatchResultErrorEntry]
 
 
@@ -83,10 +98,11 @@ async def serve(groups: list[Group[Queue]]) -> list[Outcome]:
                     continue
                 batch = batches[id(call)] = _read_batch(call, queue)
             except SqsError as error:
-                group.end(call, error)
+                is_huge = call.action == "SendMessage" and len(call.given.message_body) >= _HUGE_BYTES
+                group.end(call, RequestEntityTooLarge(_HUGE_BYTES).hinted(error.text) if is_huge else error)
                 continue
-            if good := [one for _, one in batch.checked if isinstance(one, MessageInput)]:
-                inputs += good
+            if batch.checked:
+                inputs += [one for _, one in batch.checked]
             else:
                 group.end(call, _to_batch_result(call, batch, iter(())))
         if inputs:
@@ -110,12 +126,12 @@ async def serve(groups: list[Group[Queue]]) -> list[Outcome]:
 def _parse(call: Call, queue: Queue, entry: _Entry, identity: tuple[Invocation | None, bytes]) -> MessageInput:
     """Converts a send, or an entry of a batch, into the service's input. Raises InvalidParameterValue for errors in the
     wire format; the service checks the rest."""
-    attributes = parse_attributes(entry.message_attributes) if entry.message_attributes else ()
+    attributes = parse_attributes(entry.message_attributes, call.action) if entry.message_attributes else ()
     delay_ms = trace_header = None
     if entry.delay_seconds is not None:
         delay_ms = parameters.delay_ms(entry.delay_seconds, send.get_delay_s_max(call.engine, queue))
     if entry.message_system_attributes:
-        trace_header = parse_trace_header(entry.message_system_attributes)
+        trace_header = parse_trace_header(entry.message_system_attributes, call.action)
     elif TRACE_ID in call.head:
         trace_header = find_trace_header(call.head)
     invocation, md5 = identity
@@ -127,32 +143,42 @@ def _parse(call: Call, queue: Queue, entry: _Entry, identity: tuple[Invocation |
 
 
 def _read_batch(call: Call, queue: Queue) -> _Batch:
-    """Parses and checks the entries of a batch. Raises what fails the whole call: a bad list, too many bytes in all,
-    and on a FIFO queue a missing group or deduplication id."""
+    """Parses and checks the entries of a batch. Raises what fails the whole call: a bad list of entries, an attribute
+    with a list, too many bytes in all, and on a FIFO queue any fault of an entry."""
     parameters.check_entries(call.given)
     entries, batch, size = call.given.entries, _Batch([], []), 0
     identities = identify_messages(call.call_id, call.caller, queue.uid, entries, call.attempt)
-    for entry, identity in zip(entries, identities, strict=True):
+    for place, (entry, identity) in enumerate(zip(entries, identities, strict=True), 1):
         if queue.settings.is_fifo:
             _require_fifo_ids(entry, queue)
         try:
             given = _parse(call, queue, entry, identity)
+            if len(call.request.body) > LARGE_BYTES:  # A smaller request can't break the rule.
+                size += size_of(given)
+            batch.checked.append((entry, send.check(call.engine, queue, given, is_entry=True)))
+        except UnsupportedOperation:
+            raise
         except SqsError as error:
-            batch.failed.append(parameters.failed_entry(entry.id, error))
-            continue
-        if len(call.request.body) > LARGE_BYTES:  # A smaller request can't break the rule.
-            size += size_of(given)
-        try:
-            batch.checked.append((entry, send.check(call.engine, queue, given)))
-        except SqsError as error:
-            batch.checked.append((entry, error.with_traceback(None)))
+            batch.failed.append(
+                parameters.failed_entry(entry.id, error) if entry.message_body else _fail_empty(entry.id, place)
+            )
     if size > limits.BATCH_SIZE_MAX:
         raise BatchRequestTooLong(size, limits.BATCH_SIZE_MAX)
+    if batch.failed and queue.settings.is_fifo:
+        first = batch.failed[0]
+        raise InvalidParameterValue(first.message).hinted(
+            f"The entry {first.id} fails the whole batch of a FIFO queue."
+        )
     return batch
 
 
+def _fail_empty(entry_id: str, place: int) -> BatchResultErrorEntry:
+    text = f"No Value Found for SendMessageBatchRequestEntry.{place}.MessageBody."
+    return BatchResultErrorEntry(id=entry_id, sender_fault=True, code="EmptyValue", message=text)
+
+
 def _require_fifo_ids(entry: SendMessageBatchRequestEntry, queue: Queue) -> None:
-    if entry.message_group_id is None:
+    if not entry.message_group_id:
         raise InvalidParameterValue(str(MissingParameter.named("MessageGroupId")))
     if entry.message_deduplication_id is None and not queue.settings.is_content_dedup:
         raise InvalidParameterValue(NO_DEDUP_ID)
@@ -162,11 +188,12 @@ def _to_result(request: SendMessageRequest, sent: Sent | SqsError) -> Outcome:
     """Builds the response to a send. Only that of a duplicate has members beyond AWS's."""
     if not isinstance(sent, Sent):
         return sent
+    own, system = request.message_attributes, request.message_system_attributes
     return (partial(SentResult, duplicate=True, job_id=sent.job_id) if sent.is_duplicate else SendMessageResult)(
         message_id=sent.message_id,
         md5_of_message_body=sent.md5_of_body,
-        md5_of_message_attributes=sent.md5_of_attributes,
-        md5_of_message_system_attributes=sent.md5_of_system_attributes if request.message_system_attributes else "",
+        md5_of_message_attributes=digest_as_sent(own, sent.md5_of_attributes) if own else "",
+        md5_of_message_system_attributes=digest_as_sent(system) if system else "",
         sequence_number=format_sequence(sent.sequence) if sent.sequence else "",
     )
 
@@ -174,22 +201,21 @@ def _to_result(request: SendMessageRequest, sent: Sent | SqsError) -> Outcome:
 def _to_batch_result(call: Call, batch: _Batch, results: Iterator[Sent | SqsError]) -> SendMessageBatchResult:
     """Takes the results of the batch's messages, and sorts its entries into successful and failed ones."""
     successful, stored = list[SendMessageBatchResultEntry](), []
-    for entry, checked in batch.checked:
-        sent = checked if isinstance(checked, SqsError) else next(results)
+    for entry, _ in batch.checked:
+        sent = next(results)
         if isinstance(sent, SqsError):
             batch.failed.append(parameters.failed_entry(entry.id, sent))
             continue
         stored.append(sent)
+        own, system = entry.message_attributes, entry.message_system_attributes
         build = partial(SentEntry, duplicate=True, job_id=sent.job_id) if sent.is_duplicate else None
         successful.append(
             (build or SendMessageBatchResultEntry)(
                 id=entry.id,
                 message_id=sent.message_id,
                 md5_of_message_body=sent.md5_of_body,
-                md5_of_message_attributes=sent.md5_of_attributes,
-                md5_of_message_system_attributes=sent.md5_of_system_attributes
-                if entry.message_system_attributes
-                else "",
+                md5_of_message_attributes=digest_as_sent(own, sent.md5_of_attributes) if own else "",
+                md5_of_message_system_attributes=digest_as_sent(system) if system else "",
                 sequence_number=format_sequence(sent.sequence) if sent.sequence else "",
             )
         )

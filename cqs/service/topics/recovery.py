@@ -221,7 +221,7 @@ def is_copy(held: Message) -> bool:
 
 def to_kept(exported: MessageInput) -> MessageInput:
     """Returns an exported copy as it is kept: with a reason. Its body and attributes may break the rules of a send. The
-    values that go into a webhook's headers are checked. Raises InvalidParameterValue, InvalidMessageContents."""
+    values that go into a webhook's headers are checked. Raises InvalidParameterValue."""
     message_rules.check(MessageInput("any", trace_header=exported.trace_header, group=exported.group), Settings())
     own = {one.name: one for one in exported.attributes if one.name in (backlog.HEADING, kept.REASON)}
     heading = own.get(backlog.HEADING)

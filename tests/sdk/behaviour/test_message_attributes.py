@@ -14,7 +14,7 @@ NewQueue = Callable[..., str]
 
 SAMPLE: dict[str, dict[str, Any]] = {
     "text": {"DataType": "String", "StringValue": 'a "quoted" <value>\r\n'},
-    "count": {"DataType": "Number", "StringValue": "-12.5e3"},
+    "count": {"DataType": "Number", "StringValue": "-12.5"},
     "raw": {"DataType": "Binary", "BinaryValue": bytes(range(256))},
     "größe.1": {"DataType": "Number", "StringValue": "1"},
     "grund": {"DataType": "String", "StringValue": "sorted before größe"},
@@ -105,19 +105,28 @@ def test_bad_data_type_is_refused(sqs: Any, new_queue: NewQueue, data_type: str)
         send(sqs, new_queue(), MessageAttributes={"a": {"DataType": data_type, "StringValue": "x"}})
 
 
-@pytest.mark.parametrize("number", ["0", "-0", "1" * 38, "1e126", "-1.5E-10", ".5", "+3"])
-def test_good_number_is_taken(sqs: Any, new_queue: NewQueue, number: str) -> None:
+@pytest.mark.parametrize(("number", "normal"), [("-0", "0"), ("1" * 38, "1" * 38), ("+01.50E-2", "0.015")])
+def test_number_is_digested_as_sent_and_comes_back_normalized(
+    sqs: Any, new_queue: NewQueue, number: str, normal: str
+) -> None:
     url = new_queue()
-    send(sqs, url, MessageAttributes={"n": {"DataType": "Number", "StringValue": number}})
-    assert receive_one(sqs, url)["MessageAttributes"]["n"]["StringValue"] == number
+    given, stored = ({"n": {"DataType": "Number.x", "StringValue": text}} for text in (number, normal))
+    single = sqs.send_message(QueueUrl=url, MessageBody="x", MessageAttributes=given)
+    batch = sqs.send_message_batch(QueueUrl=url, Entries=[{"Id": "a", "MessageBody": "x", "MessageAttributes": given}])
+    for sent in (single, *batch["Successful"]):
+        message = receive_one(sqs, url)
+        assert sent["MD5OfMessageAttributes"] == digest(given)
+        assert (message["MessageAttributes"], message["MD5OfMessageAttributes"]) == (stored, digest(stored))
 
 
-@pytest.mark.parametrize("number", ["abc", "1" * 39, "1e127", "1e400", "NaN", "Infinity", "0x10", "1,5", "\u0665"])
+@pytest.mark.parametrize("number", ["abc", "1" * 39, "1e126", "1e400", "NaN", "Infinity", "0x10", "1,5", "\u0665"])
 def test_bad_number_is_refused(sqs: Any, new_queue: NewQueue, number: str) -> None:
     with refused("InvalidParameterValue"):
         send(sqs, new_queue(), MessageAttributes={"n": {"DataType": "Number", "StringValue": number}})
 
 
 def test_bad_character_in_a_value_is_refused(sqs: Any, new_queue: NewQueue) -> None:
-    with refused("InvalidParameterValue", "Message (user) attribute 'a': Invalid characters found."):
+    with refused(
+        "InvalidParameterValue", "Message (user) attribute 'a' value contains invalid binary character '#x1'."
+    ):
         send(sqs, new_queue(), MessageAttributes={"a": string("x\x01y")})

@@ -66,8 +66,8 @@ ERRORS = {
     "receipt": _same("ReceiptHandleIsInvalid", 'The input receipt handle "none" is not a valid receipt handle.'),
     "character": _same(
         "InvalidMessageContents",
-        "Invalid characters found. Valid unicode characters are #x9 | #xA | #xD | #x20 to #xD7FF | #xE000 to #xFFFD | "
-        "#x10000 to #x10FFFF",
+        "Invalid binary character '#x1' was found in the message body, the set of allowed characters is "
+        "#x9 | #xA | #xD | [#x20-#xD7FF] | [#xE000-#xFFFD] | [#x10000-#x10FFFF].",
     ),
     "eleven": Error(
         "",

@@ -56,7 +56,7 @@ async def test_json_lines_take_precedence_over_the_options(shell: Shell) -> None
     assert [one["MessageAttributes"] for one in found] == [
         {
             "a": {"DataType": "String", "StringValue": "own"},
-            "n": {"DataType": "Number", "StringValue": "1.10"},
+            "n": {"DataType": "Number", "StringValue": "1.1"},
             "b": {"DataType": "Binary", "BinaryValue": "AP8="},
         },
         {"a": {"DataType": "String", "StringValue": "all"}},
