@@ -6,7 +6,6 @@ from collections import Counter
 from aiohttp import web
 from msgspec.structs import replace
 
-from cqs.model import limits
 from cqs.model.identity import Mode
 from cqs.model.topic import CopyOutcome, Notification, Published, Topic
 from cqs.service.topics import notification_rules
@@ -64,7 +63,7 @@ def _read(form: Form, topic: Topic) -> Notification:
             dedup_id = dedup_id or make_dedup_id()
         subject = form.word("subject") or None
         if subject and not notification_rules.SUBJECT.fullmatch(subject):
-            problems.add("subject", f"A subject has up to {limits.SUBJECT_MAX} characters, and no control character.")
+            problems.add("subject", notification_rules.SUBJECT_RULE)
         given = Notification(message=form.text("body"), subject=subject, attributes=attributes)
         if not given.message:
             problems.add("body", "Enter the message.")

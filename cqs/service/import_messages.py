@@ -16,7 +16,7 @@ import msgspec
 from cqs.cluster.membership import SKEW_MS_MAX
 from cqs.coherence.paths.shard_router import split_by_shard
 from cqs.errors import InvalidParameterValue, OutcomeUnknown, after_a_write
-from cqs.model import dead_letter_reason, digests, limits
+from cqs.model import dead_letter_reason, digests
 from cqs.model.features import WHOLE_IMPORTS
 from cqs.model.message import Message, is_backing_off
 from cqs.model.queue import Queue, Settings
@@ -25,6 +25,7 @@ from cqs.service import arrivals, message_rules
 from cqs.service.engine import Engine
 from cqs.service.message_rules import MessageInput
 from cqs.service.pools import send as pool_send
+from cqs.service.topics.notification_rules import QUEUED_SIZE_MAX
 from cqs.store.interface import Wanted
 
 
@@ -58,7 +59,7 @@ class Part(NamedTuple):
 
 def check(given: MessageInput, settings: Settings) -> None:
     """Checks an imported message by the rules of a send. The queue's own size limit and its demand for a deduplication
-    id do not apply, since they may have been set after the message was sent."""
+    id do not apply, since they may have been set after the message was sent. It may be as large as a topic's copy."""
     for added in filter(dead_letter_reason.is_added, given.attributes):
         message_rules.check_attribute(added)
     own = dead_letter_reason.remove_failure(given.attributes)
@@ -120,7 +121,7 @@ async def _append_part(engine: Engine, part: Part) -> list[str]:
 
 
 def _relax(settings: Settings) -> Settings:
-    return msgspec.structs.replace(settings, message_size_max=limits.MESSAGE_SIZE_MAX, is_content_dedup=True)
+    return msgspec.structs.replace(settings, message_size_max=QUEUED_SIZE_MAX, is_content_dedup=True)
 
 
 def _build_message(queue: Queue, one: Imported, address: int, sender_id: str, now_ms: int) -> Message:

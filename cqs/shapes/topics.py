@@ -231,7 +231,7 @@ class BatchResultErrorEntry(SnsShape, frozen=True, kw_only=True):
 
 
 class PublishBatchResponse(SnsShape, frozen=True, kw_only=True):
-    """Lists the published entries. CQS leaves `failed` empty, since a batch fails as a whole."""
+    """Lists the published entries, and those that were refused."""
 
     successful: list[PublishBatchResultEntry]
     failed: list[BatchResultErrorEntry]

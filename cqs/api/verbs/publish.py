@@ -1,6 +1,7 @@
-"""Serves Publish and PublishBatch. A batch succeeds or fails as a whole."""
+"""Serves Publish and PublishBatch."""
 
 import asyncio
+import re
 from collections.abc import Sequence
 from operator import attrgetter
 
@@ -16,11 +17,14 @@ from cqs.api.producers import name_producer
 from cqs.errors import EmptyBatchRequest, InvalidParameter, SqsError, TooManyEntriesInBatchRequest
 from cqs.model import limits
 from cqs.model.message import format_sequence
-from cqs.model.topic import Notification
+from cqs.model.topic import Notification, Published
 from cqs.service.queue_rules import FIFO_SUFFIX
 from cqs.service.topics.publish import Origin, Result, publish_all
 from cqs.service.topics.registry import CompiledTopic
 from cqs.shapes import topics as shapes
+
+_PHONE_NUMBER = re.compile(r"\+?[0-9]{1,15}")
+_NO_SMS = "This server sends no SMS"
 
 
 def divide(_: None, calls: list[Call]) -> list[Group[None]]:
@@ -62,14 +66,27 @@ async def _find_topic(call: Call) -> CompiledTopic:
         await authorize_request(call, call.operation.action, given)
     if call.action != "Publish":
         return await find_topic(call, translate_arn(call, given.topic_arn))
-    if given.phone_number:
-        raise InvalidParameter("PhoneNumber Reason: This server sends no SMS")
-    if given.topic_arn and given.target_arn:
-        raise InvalidParameter("TopicArn Reason: Both TopicArn and TargetArn specified. Use only one or the other.")
-    arn = given.target_arn or given.topic_arn
-    if arn is None:
+    parameter, arn = _choose_destination(given)
+    return await find_topic(call, translate_arn(call, arn), parameter)
+
+
+def _choose_destination(given: shapes.PublishInput) -> tuple[str, str]:
+    """Returns the parameter that names the topic, and its value. Raises InvalidParameter."""
+    topic, target, phone = given.topic_arn, given.target_arn, given.phone_number
+    if (topic and target) or (phone and (topic or target)):
+        first, second = "TopicArn" if topic else "TargetArn", "PhoneNumber" if phone else "TargetArn"
+        raise InvalidParameter(f"{first} Reason: Both {first} and {second} specified. Use only one or the other.")
+    if phone:
+        reason = _NO_SMS if _PHONE_NUMBER.fullmatch(phone) else f"{phone} is not valid to publish to"
+        raise InvalidParameter(f"PhoneNumber Reason: {reason}")
+    if target and ":sns:" in target and target.count(":") == 6:
+        hint = "This is the ARN of a subscription. Give that of its topic."
+        raise InvalidParameter(f"TargetArn Reason: {target} is not valid to publish to", hint)
+    if target:
+        return "TargetArn", target
+    if topic is None:
         raise InvalidParameter("TopicArn or TargetArn Reason: no value for required parameter")
-    return await find_topic(call, translate_arn(call, arn), "TargetArn" if given.target_arn else "TopicArn")
+    return "TopicArn", topic
 
 
 def _list_notifications(call: Call) -> list[Notification]:
@@ -104,7 +121,7 @@ def _list_notifications(call: Call) -> list[Notification]:
 def _describe_origin(call: Call) -> Origin:
     producer = name_producer(call.caller, call.request, call.head, call.proxies)
     invocation = read_invocation(call.request, call.head, call.caller) if call.call_id else None
-    return Origin(call.access.mode, call.base_urls.of(call.head), producer, invocation)
+    return Origin(call.access.mode, call.base_urls.of(call.head), producer, invocation, call.action != "Publish")
 
 
 async def _await_outcome(call: Call, task: asyncio.Task[Result]) -> Outcome:
@@ -122,14 +139,20 @@ def _to_outcome(call: Call, published: Result | asyncio.Task[Result]) -> Outcome
         return published
     if call.action == "Publish":
         (one,) = published
+        assert isinstance(one, Published)
         return shapes.PublishResponse(message_id=one.message_id, sequence_number=format_sequence(one.sequence))
-    successful = [
-        shapes.PublishBatchResultEntry(
-            id=entry.id, message_id=one.message_id, sequence_number=format_sequence(one.sequence)
-        )
-        for entry, one in zip(call.given.publish_batch_request_entries, published, strict=True)
-    ]
-    return shapes.PublishBatchResponse(successful=successful, failed=[])
+    answer = shapes.PublishBatchResponse(successful=[], failed=[])
+    for entry, one in zip(call.given.publish_batch_request_entries, published, strict=True):
+        if isinstance(one, Published):
+            sequence = format_sequence(one.sequence)
+            answer.successful.append(
+                shapes.PublishBatchResultEntry(id=entry.id, message_id=one.message_id, sequence_number=sequence)
+            )
+        else:
+            answer.failed.append(
+                shapes.BatchResultErrorEntry(id=entry.id, code="InvalidParameter", message=one.text, sender_fault=True)
+            )
+    return answer
 
 
 PUBLISH = Verb(attrgetter("given.topic_arn", "given.target_arn", "given.phone_number"), divide, serve, is_send=True)

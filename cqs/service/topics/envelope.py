@@ -1,6 +1,6 @@
 """Builds the two forms in which a published message reaches subscribers: raw, or in SNS's JSON envelope.
 
-Both are encoded and hashed once. Envelopes differ only in the subscription's id, with which their last member ends.
+Both are encoded once. Envelopes differ only in the subscription's id, and all that precedes it is hashed once.
 """
 
 from base64 import b64encode
@@ -10,9 +10,9 @@ from datetime import UTC, datetime
 import msgspec
 from msgspec.structs import replace
 
-from cqs.model import digests, limits
+from cqs.model import digests, limits, numbers
 from cqs.model.invocation import Invocation
-from cqs.model.message import format_sequence
+from cqs.model.message import Attribute, format_sequence
 from cqs.model.topic import Copy, Notification
 from cqs.service.message_rules import MessageInput
 from cqs.service.topics import notification_rules
@@ -36,8 +36,9 @@ class Envelope(msgspec.Struct, eq=False):
     sequence: int = 0
     is_duplicate: bool = False
     copies: list[Copy] = []
-    _raw_md5: bytes = b""
+    _raw: tuple[tuple[Attribute, ...], bytes] | None = None
     _start: tuple[str, Callable[[str], bytes]] | None = None
+    _end: str = '"\n}'
 
     def with_text(self, text: str) -> Envelope:
         """Returns the envelope for a protocol that has a text of its own. It shares `copies` and `errors`."""
@@ -60,20 +61,23 @@ class Envelope(msgspec.Struct, eq=False):
     def wrap(self, members: Mapping[str, object]) -> None:
         """Encodes the JSON envelope, given those of `list_members` and of the signature, if it has one."""
         if self.notification.attributes:
-            members = {**members, "MessageAttributes": _describe_attributes(self.notification)}
+            self._end = f'",\n  "MessageAttributes" : {{\n{_write_attributes(self.notification)}\n  }}\n}}'
         url = f"{self.base_url}/?Action=Unsubscribe&SubscriptionArn={members['TopicArn']}:"
         start = f'{write_members(members)}  "UnsubscribeURL" : {msgspec.json.encode(url)[:-1].decode()}'
-        self._start, self.wrapped_size = (start, digests.begin(start)), len(start.encode())
+        self._start, self.wrapped_size = (start, digests.begin(start)), len(start.encode()) + len(self._end.encode())
 
     def build_input(self, recipient: Recipient, dedup_id: str | None = None) -> MessageInput:
-        """Returns the message for this recipient's queue. Unless the recipient is raw, call `wrap` first."""
+        """Returns the message for this recipient's queue. Unless the recipient is raw, call `wrap` first. Numbers are
+        normalized in a raw copy, as by a send, but keep their spelling in an envelope."""
         given = self.notification
         if recipient.is_raw:
-            md5 = self._raw_md5 = self._raw_md5 or digests.raw_of_body(given.message)
-            body, attributes = given.message, given.attributes
+            if self._raw is None:
+                attributes = given.attributes and numbers.normalize_attributes(given.attributes)
+                self._raw = attributes, digests.raw_of_body(given.message)
+            body, (attributes, md5) = given.message, self._raw
         else:
             assert self._start is not None
-            (start, hash_with), rest = self._start, recipient.subscription.id + '"\n}'
+            (start, hash_with), rest = self._start, recipient.subscription.id + self._end
             body, attributes, md5 = start + rest, (), hash_with(rest)
         invocation = recipient.identify_copy(self.invocation) if self.invocation and dedup_id is None else None
         return MessageInput(body, attributes, None, given.trace_header, given.group, dedup_id, md5, invocation)
@@ -93,11 +97,13 @@ def format_time(at_ms: int) -> str:
 def measure(notification: Notification) -> int:
     """Returns the bytes of the message and its attributes in an envelope, where escapes make them up to six times as
     many."""
-    return len(msgspec.json.encode((notification.message, _describe_attributes(notification))))
+    return len(msgspec.json.encode(notification.message)) + len(_write_attributes(notification).encode())
 
 
-def _describe_attributes(notification: Notification) -> dict[str, dict[str, str]]:
-    return {
-        one.name: {"Type": one.data_type, "Value": (b64encode(one.value) if one.is_binary else one.value).decode()}
-        for one in notification.attributes
-    }
+def _write_attributes(notification: Notification) -> str:
+    """Returns a line for each attribute, laid out as by SNS."""
+    lines = []
+    for one in notification.attributes:
+        value = {"Type": one.data_type, "Value": (b64encode(one.value) if one.is_binary else one.value).decode()}
+        lines.append(f'    "{one.name}" : {msgspec.json.encode(value).decode()}')
+    return ",\n".join(lines)

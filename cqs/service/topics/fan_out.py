@@ -34,9 +34,10 @@ from cqs.model.queue import Queue, QueueName, Settings, name_of_arn
 from cqs.model.topic import Copy, CopyOutcome, Subscription, Topic
 from cqs.service import send
 from cqs.service.engine import Engine
-from cqs.service.message_rules import MessageInput
+from cqs.service.message_rules import MessageInput, size_of
 from cqs.service.topics import admission, kept
 from cqs.service.topics.envelope import Envelope, format_time
+from cqs.service.topics.notification_rules import QUEUED_SIZE_MAX
 from cqs.service.topics.recipient import Recipient
 from cqs.service.topics.registry import CompiledTopic
 from cqs.service.webhooks import backlog
@@ -171,7 +172,7 @@ class FanOut:
         for envelope in envelopes:
             if envelope not in accepted:
                 try:
-                    inputs[envelope] = send.check(self.engine, queue, inputs[envelope])
+                    inputs[envelope] = check_copy(self.engine, queue, inputs[envelope])
                     accepted.add(envelope)
                 except SqsError as error:
                     offer.refused[envelope] = str(error)
@@ -255,6 +256,13 @@ class FanOut:
         if self.is_encrypted or self.compiled.topic.kms_key_id or (queue and queue.settings.asks_for_encryption):
             return [replace(one, is_encrypted=True) for one in refused]
         return refused
+
+
+def check_copy(engine: Engine, queue: Queue, given: MessageInput) -> MessageInput:
+    """Checks a copy as `send.check` does. As on AWS, the queue's MaximumMessageSize does not apply."""
+    if size_of(given) > queue.settings.message_size_max:
+        queue = replace(queue, settings=replace(queue.settings, message_size_max=QUEUED_SIZE_MAX))
+    return send.check(engine, queue, given)
 
 
 def fit_groups(topic: Topic, queue: Queue, inputs: list[MessageInput]) -> list[MessageInput]:

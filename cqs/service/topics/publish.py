@@ -15,7 +15,7 @@ So a repeat of a publish that broke off is no duplicate, and FIFO queues that ha
 import asyncio
 from collections.abc import Awaitable, Sequence
 from contextlib import AsyncExitStack, suppress
-from typing import NamedTuple
+from typing import NamedTuple, cast
 
 import msgspec
 from msgspec.structs import replace
@@ -34,17 +34,19 @@ from cqs.service.topics.registry import CompiledTopic
 from cqs.store.interface import Claim, Wanted
 from cqs.util.aio import run_eagerly
 
-type Result = list[Published] | Exception
+type Result = list[Published | InvalidParameter] | Exception
+"""What became of each message of a call, or why the whole call has failed."""
 
 
 class Origin(NamedTuple):
     """Describes where a publish comes from. `mode` decides into which queues it may go; `base_url` is the server's, as
-    the publisher reaches it; `producer` chooses the shard in each queue."""
+    the publisher reaches it; `producer` chooses the shard in each queue. Only in a batch may a message fail alone."""
 
     mode: Mode
     base_url: str
     producer: str = ""
     invocation: Invocation | None = None
+    is_batch: bool = False
 
 
 class _Call(msgspec.Struct, eq=False):
@@ -54,12 +56,17 @@ class _Call(msgspec.Struct, eq=False):
     is_retry: bool
     envelopes: list[Envelope] = []
     published: list[Published] = []
+    refused: dict[int, InvalidParameter] = {}
+    """The errors of a batch's entries that fail alone, by their positions."""
     errors: list[Exception] = []
 
     def conclude(self) -> Result:
         """Returns the call's results, or the error with which it fails. Overloaded promises that nothing was stored."""
         if not self.errors:
-            return self.published
+            results: list[Published | InvalidParameter] = [*self.published]
+            for number, refusal in self.refused.items():
+                results.insert(number, refusal)
+            return results
         first = self.errors[0]
         if not isinstance(first, StoreBehind):
             return first
@@ -73,12 +80,12 @@ class _Call(msgspec.Struct, eq=False):
 async def publish(
     engine: Engine, compiled: CompiledTopic, notifications: Sequence[Notification], origin: Origin
 ) -> list[Published]:
-    """Serves one call as `publish_all` does, and raises its error."""
+    """Serves one call that is no batch as `publish_all` does, and raises its error."""
     (result,) = await publish_all(engine, compiled, [(notifications, origin)])
     result = await result if isinstance(result, asyncio.Task) else result
     if isinstance(result, Exception):
         raise result
-    return result
+    return cast("list[Published]", result)
 
 
 async def publish_all(
@@ -88,7 +95,7 @@ async def publish_all(
     results or the error of each call. An SDK's retry and a call to a FIFO topic must be alone in their group. A call
     whose filters are costly holds up no others: it goes on in a task, which is returned in place of its result.
 
-    Nothing of a call was delivered after an error of `notification_rules.check_all`, InvalidParameter for too many
+    Nothing of a call was delivered after an error of `notification_rules`, InvalidParameter for too many
     bytes of copies, or Overloaded. After ServiceUnavailable, StoreUnavailable or OutcomeUnknown some queues may have a
     copy."""
     calls = [_prepare(compiled, notifications, origin) for notifications, origin in publishes]
@@ -103,11 +110,16 @@ async def publish_all(
 
 
 def _prepare(compiled: CompiledTopic, notifications: Sequence[Notification], origin: Origin) -> _Call:
-    """Returns the call with an envelope for each message, or with the error of a rule that it violates."""
-    (_, base_url, producer, invocation), everyone = origin, compiled.matcher.everyone or ()
+    """Returns the call with an envelope for each valid message, or with the error of a rule that it violates. A message
+    is identified by its position in the request, whichever others are refused."""
+    (_, base_url, producer, invocation, is_batch), everyone = origin, compiled.matcher.everyone or ()
     call = _Call(origin, invocation is not None and invocation.is_repeat)
+    check = notification_rules.check_batch if is_batch else notification_rules.check_all
     try:
-        for number, one in enumerate(notification_rules.check_all(compiled.topic, notifications)):
+        for number, one in enumerate(check(compiled.topic, notifications)):
+            if isinstance(one, InvalidParameter):
+                call.refused[number] = one
+                continue
             entry, size = invocation and invocation.for_entry(number), notification_rules.measure(one)
             call.envelopes.append(Envelope(one, everyone, base_url, producer, entry, call.errors, size))
     except SqsError as error:
@@ -143,7 +155,7 @@ async def _serve(engine: Engine, compiled: CompiledTopic, calls: Sequence[_Call]
     if compiled.copy_bytes_max > limits.FAN_OUT_BYTES_MAX:
         for call in calls:
             _check_size(call)
-    if not (calls := [call for call in calls if not call.errors]):
+    if not (calls := [call for call in calls if call.envelopes and not call.errors]):
         return
     envelopes = [one for call in calls for one in call.envelopes]
     try:

@@ -10,17 +10,16 @@ from msgspec.structs import replace
 from cqs.model.message import Message
 from cqs.model.queue import Queue, name_of_arn
 from cqs.model.topic import KEPT_ACCOUNT, Subscription, Topic
-from cqs.service import send
 from cqs.service.engine import Engine
 from cqs.service.message_rules import MessageInput
 from cqs.service.topics import kept, rules, topics
-from cqs.service.topics.fan_out import fit_groups
+from cqs.service.topics.fan_out import check_copy, fit_groups
 from cqs.service.webhooks import backlog
 from cqs.service.webhooks.backlog import Form, Heading
 
 _ENVELOPE_START = re.compile(r'{\n  "Type" : "Notification",\n  "MessageId" : "([0-9a-f-]{36})"')
-_ENVELOPE_END = re.compile(r'Action=Unsubscribe&SubscriptionArn=[^"]+:([^":]+):([0-9a-f-]{36})"\n}\Z')
-_END_MAX = 512
+_URL_LINE = '\n  "UnsubscribeURL" : "'
+_ENVELOPE_END = re.compile(_URL_LINE + r'[^"]+:([^":]+):([0-9a-f-]{36})"(?:\n}\Z|,\n  "MessageAttributes" : {\n)')
 
 
 class Subscriber(NamedTuple):
@@ -47,7 +46,7 @@ class Subscriber(NamedTuple):
             return replace(copy, attributes=_add_heading(copy).attributes, group=None, dedup_id=None)
         dedup_id = copy.message_id if target.settings.is_fifo else None
         given = MessageInput(copy.body, copy.attributes, None, copy.trace_header, copy.group, dedup_id)
-        given = send.check(engine, target, fit_groups(self.topic, target, [given])[0])
+        given = check_copy(engine, target, fit_groups(self.topic, target, [given])[0])
         return replace(copy, group=given.group, dedup_id=dedup_id)
 
 
@@ -69,13 +68,19 @@ def find_owner(subscribers: Iterable[Subscriber], source: Queue, held: Message) 
         return next(iter(subscribers), None)
     if held.source_arn:
         return None
-    named = _ENVELOPE_END.search(held.body[-_END_MAX:])
+    named = _read_names(held.body)
     for one in subscribers:
         if one.topic.account == held.sender_id and (
             _is_named(one, *named.groups()) if named else one.subscription.is_raw
         ):
             return one
     return None
+
+
+def _read_names(body: str) -> re.Match[str] | None:
+    """Finds the topic's name and the subscription's id in an envelope. No value can imitate their line, since JSON
+    escapes line breaks."""
+    return _ENVELOPE_END.match(body, max(0, body.rfind(_URL_LINE)))
 
 
 def _is_named(subscriber: Subscriber, topic_name: str, subscription_id: str) -> bool:
@@ -95,6 +100,6 @@ def _add_heading(copy: Message) -> MessageInput:
     id of its publish; a raw copy goes on under its own."""
     message, heading = backlog.split_heading(copy)
     if heading is None:
-        named = _ENVELOPE_END.search(message.body[-_END_MAX:]) and _ENVELOPE_START.match(message.body)
+        named = _read_names(message.body) and _ENVELOPE_START.match(message.body)
         heading = Heading(Form.ENVELOPE, named[1]) if named else Heading(Form.RAW, message.message_id)
     return heading.attach(MessageInput(message.body, message.attributes))

@@ -10,6 +10,7 @@ from cqs.client import Client
 from cqs.coherence.sealing import Sealing
 from cqs.model import limits
 from cqs.model.message import Message
+from cqs.model.identity import Mode
 from cqs.model.topic import KEPT_ACCOUNT, Notification
 from cqs.service.topics import topics
 from cqs.store.identity import MemoryIdentities
@@ -65,13 +66,14 @@ async def test_the_archive_of_an_encrypted_queue_is_encrypted_after_an_import(si
 @pytest.mark.parametrize("asking", ["topic", "queue"])
 @pytest.mark.parametrize("holder", ["dead letters", "kept copies"])
 async def test_a_refused_copy_is_encrypted_if_its_topic_or_queue_is_also_after_an_import(site, asking, holder):
-    await site.create("small", message_size_max=1_024, is_sse_asked=asking == "queue")
+    await site.create("guarded", is_sse_asked=asking == "queue")
     topic = await create_topic(site.bench, "news", **({"KmsMasterKeyId": "k"} if asking == "topic" else {}))
-    dead = await site.create("dead")
+    statement = {"Effect": "Allow", "Principal": "*", "Action": "sqs:SendMessage", "Resource": "*"}
+    dead = await site.create("dead", policy=json.dumps({"Statement": [statement]}))
     policy = {"RedrivePolicy": json.dumps({"deadLetterTargetArn": dead.arn})} if holder == "dead letters" else {}
-    await subscribe(site.bench, topic, "small", **policy)
+    await subscribe(site.bench, topic, "guarded", **policy)
 
-    await publish(site.bench, topic, "secret" * 200)
+    await publish(site.bench, topic, "secret", mode=Mode.ENFORCED)
     await site.other_shell.text("import", given=await site.shell.text("export"))
 
     found = [await list_plain_bodies(site, account) for account in (dead.account, OTHER_ACCOUNT, KEPT_ACCOUNT)]

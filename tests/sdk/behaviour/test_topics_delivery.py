@@ -20,7 +20,7 @@ pytestmark = pytest.mark.slow
 RAW = {"RawMessageDelivery": "true"}
 TEXT = 'a "b" \\ <&>\r\n\u00fc \U0001f600'
 ATTRIBUTES = {
-    "text": {"DataType": "String.custom", "StringValue": TEXT},
+    "text": {"DataType": "String.custom", "StringValue": TEXT[:-1]},
     "number": {"DataType": "Number", "StringValue": "99.12"},
     "list": {"DataType": "String.Array", "StringValue": '["a", 1]'},
     "bytes": {"DataType": "Binary", "BinaryValue": b"\2\3\4"},
@@ -165,13 +165,38 @@ def test_dead_letter_queue_gets_what_a_queue_refuses_or_misses(sns, sqs, new_top
     topic, dead = new_topic(), new_queue()
     redrive = json.dumps({"deadLetterTargetArn": arn(sqs, dead)})
     small, _ = subscribe(topic, new_queue(MaximumMessageSize=1_024), RedrivePolicy=redrive, **RAW)
+    eleven = {f"a{number}": ATTRIBUTES["number"] for number in range(11)}
     other, _ = subscribe(topic, **RAW)
 
-    for text in ("short", "x" * 1_025):
-        sns.publish(TopicArn=topic, Message=text)
-    assert take(sqs, small, 1) == ["short"]
+    sns.publish(TopicArn=topic, Message="x" * 1_025)
+    sns.publish(TopicArn=topic, Message="refused", MessageAttributes=eleven)
+    assert take(sqs, small, 1) == ["x" * 1_025]
     sqs.delete_queue(QueueUrl=small)
     sns.publish(TopicArn=topic, Message="late")
 
-    assert sorted(take(sqs, dead, 2)) == ["late", "x" * 1_025]
-    assert counts(sqs, other) == (3, 0, 0)
+    assert sorted(take(sqs, dead, 2)) == ["late", "refused"]
+    assert counts(sqs, other) == (2, 0, 0)
+
+
+def test_an_invalid_entry_of_a_batch_fails_alone_on_a_standard_topic(sns, sqs, new_topic, subscribe):
+    topic = new_topic()
+    url, _ = subscribe(topic, **RAW)
+    faults = {"Message": "", "Subject": " ", "MessageStructure": "json", "MessageGroupId": " "}
+    entries = [{"Id": name, "Message": "bad", name: value} for name, value in faults.items()]
+    entries += [{"Id": "good", "Message": "good"}, {"Id": "last", "Message": "bad", "MessageDeduplicationId": "d"}]
+
+    answer = sns.publish_batch(TopicArn=topic, PublishBatchRequestEntries=entries)
+
+    assert [one["Id"] for one in answer["Successful"]] == take(sqs, url, 1) == ["good"]
+    failure = {"Code": "InvalidParameter", "Message": ANY, "SenderFault": True}
+    assert answer["Failed"] == [failure | {"Id": name} for name in (*faults, "last")]
+    assert answer["Failed"][1]["Message"] == "Invalid parameter: Subject"
+
+
+def test_an_envelope_of_nearly_two_million_bytes_arrives_in_any_queue(sns, sqs, new_topic, new_queue, subscribe):
+    topic, text = new_topic(MaximumMessageSize="1048576"), '"' * 999_000
+    url, _ = subscribe(topic, new_queue(MaximumMessageSize=1_024))
+
+    sns.publish(TopicArn=topic, Message=text)
+
+    assert [json.loads(one)["Message"] == text for one in take(sqs, url, 1)] == [True]

@@ -105,9 +105,9 @@ def list_bad_messages(topic, fifo):
 
     for given, answer in [
         ({"Message": ""}, invalid("Empty message")),
-        *(({"Subject": bad}, invalid("Subject")) for bad in ("", "a\nb", "x" * 101)),
-        ({"MessageStructure": "xml"}, invalid("MessageStructure")),
+        *(({"Subject": bad}, invalid("Subject")) for bad in ("", " \t", "a\nb", "a\x7f", "x" * 101)),
         ({"MessageStructure": "json"}, invalid("Message Structure - JSON message body failed to parse")),
+        ({"MessageStructure": "JSON"}, invalid("Message Structure - JSON message body failed to parse")),
         ({"MessageStructure": "json", "Message": '{"default": {}}'}, invalid("Message Structure - No default entry")),
         ({"MessageDeduplicationId": "d"}, invalid("MessageDeduplicationId Reason: The request includes")),
         ({"MessageGroupId": "a b"}, invalid("The MessageGroupId parameter can only include")),
@@ -116,6 +116,10 @@ def list_bad_messages(topic, fifo):
         attribute("The message attribute 'a' with type 'Binary' must use field 'Binary'.", kind="Binary"),
         attribute("The message attribute 'a' has an invalid message attribute type", kind="Stringy"),
         attribute("Could not cast message attribute 'a' value to number.", kind="Number", StringValue="x"),
+        attribute(f"Message attribute 'a' number value [{'1' * 39}] must have", kind="Number", StringValue="1" * 39),
+        attribute("Message attribute 'a' number value [1e126] scale must be", kind="Number", StringValue="1e126"),
+        (attribute("", StringValue="\U00010000")[0], invalid("Invalid attribute value")),
+        attribute("Message attribute names starting with 'AWS.' or 'Amazon.' are reserved", "amazon.a"),
         attribute("Length of message attribute name must be less than 256 bytes.", "a" * 257),
         attribute("Invalid non-alphanumeric character '#x5E' was found in the message attribute name.", "a^"),
         attribute("Invalid message attribute name starting with character '.' was found.", ".a"),
@@ -124,12 +128,19 @@ def list_bad_messages(topic, fifo):
     ]:
         yield "publish", {"TopicArn": topic, "Message": "x"} | given, answer
         entries = [GOOD, {"Id": "bad", "Message": "x"} | given]
-        yield "publish_batch", {"TopicArn": topic, "PublishBatchRequestEntries": entries}, answer
+        if "MessageAttributes" in given:
+            yield "publish_batch", {"TopicArn": topic, "PublishBatchRequestEntries": entries}, answer
+        elif "MessageDeduplicationId" not in given:
+            entries = [{"MessageGroupId": "g", "MessageDeduplicationId": one["Id"]} | one for one in entries]
+            yield "publish_batch", {"TopicArn": fifo, "PublishBatchRequestEntries": entries}, answer
     for given, text in [
         ({}, "TopicArn or TargetArn Reason: no value for required parameter"),
         ({"TopicArn": ""}, "TopicArn Reason: An ARN must have at least 6 elements, not 1"),
         ({"TopicArn": topic, "TargetArn": topic}, "TopicArn Reason: Both TopicArn and TargetArn specified."),
-        ({"PhoneNumber": "+15550100"}, "PhoneNumber"),
+        ({"TopicArn": topic, "PhoneNumber": "+15550100"}, "TopicArn Reason: Both TopicArn and PhoneNumber specified."),
+        ({"TargetArn": f"{topic}:a"}, f"TargetArn Reason: {topic}:a is not valid to publish to"),
+        ({"PhoneNumber": "+15550100"}, "PhoneNumber Reason: This server sends no SMS"),
+        ({"PhoneNumber": "home"}, "PhoneNumber Reason: home is not valid to publish to"),
         ({"TopicArn": fifo}, "The MessageGroupId parameter is required for FIFO topics"),
         ({"TopicArn": fifo, "MessageGroupId": "g"}, "The topic should either have ContentBasedDeduplication enabled"),
     ]:

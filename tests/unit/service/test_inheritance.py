@@ -102,10 +102,10 @@ async def test_the_dead_letter_queue_of_a_pool_inherits_a_deny_by_a_pattern():
 async def test_the_copies_that_are_kept_for_an_encrypted_queue_are_encrypted_also_once_it_is_gone():
     bench = await make_bench()
     topic = await create_topic(bench)
-    queue = await bench.create("payroll", message_size_max=1_024, is_sse_managed=True)
+    queue = await bench.create("payroll", is_sse_managed=True)
     await subscribe(bench, topic, "payroll")
 
-    await publish(bench, topic, "x" * 2_000)
+    await publish(bench, topic, "\0")
     await queues.delete(bench.engine, queue)
     await publish(bench, topic, "later")
 

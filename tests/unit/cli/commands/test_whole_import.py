@@ -55,6 +55,18 @@ async def test_the_largest_kept_copy_is_imported(shell):
     assert json.loads(json.loads(copy)["Message"]["Body"])["Message"] == message
 
 
+async def test_an_envelope_above_the_size_of_any_send_is_imported_into_its_queue(shell):
+    bench, message = shell.node.bench, "\1" * limits.TOPIC_MESSAGE_SIZE_DEFAULT
+    topic = await create_topic(bench)
+    await subscribe(bench, topic, "orders", is_raw=False)
+    await publish(bench, topic, message)
+    other = Shell(shell.node, "111122223333")
+
+    await other.text("import", given=await shell.text("export"))
+
+    assert [json.loads(one)["Message"] for one in await bodies(other, "orders")] == [message]
+
+
 async def test_changed_attributes_fail_unless_the_file_is_said_to_be_edited(shell):
     await shell.text("send", "orders", "tea", "-a", "colour=red")
     edited = (await shell.text("export")).replace('"red"', '"tan"')

@@ -3,6 +3,7 @@
 import json
 
 from cqs.model.identity import Caller, Mode
+from cqs.model.message import Attribute
 from cqs.model.topic import Notification, TopicName
 from cqs.service.topics import publish as publishing
 from cqs.service.topics import subscriptions, topics
@@ -10,6 +11,8 @@ from cqs.service.topics.recovery import Recovery
 from tests.support.engine import ACCOUNT
 
 BASE_URL = "http://127.0.0.1:9324"
+NOT_FOR_POOLS = Notification(message="bad", attributes=(Attribute("cqs.deliver-at", "String", b"soon"),))
+"""A message that a pool refuses, and any other queue takes."""
 
 
 def arn_of(name):

@@ -24,7 +24,7 @@ from cqs.store.sqlite.store import SqliteStore
 from cqs.testing.clock import ManualClock
 from tests.support.engine import make_bench
 from tests.support.moves import redrive
-from tests.unit.service.topics.publishing import create_topic, listen, publish, recover, subscribe, take_bodies
+from tests.unit.service.topics.publishing import NOT_FOR_POOLS, create_topic, listen, publish, recover, subscribe, take_bodies
 
 KINDS = {
     "standard": {},
@@ -103,23 +103,22 @@ async def test_a_policy_is_parsed_once_however_often_its_topic_is_used_and_chang
 
 
 async def test_a_refused_message_goes_to_the_dead_letter_queue_or_is_kept(bench, topic):
-    small, dead = await bench.create("small", message_size_max=1_024), await bench.create("dead")
-    await subscribe(bench, topic, "small", dead_letters="dead")
+    pool, dead = await bench.create("pool", {"cqs:pool": "true"}), await bench.create("dead")
+    await subscribe(bench, topic, "pool", dead_letters="dead")
     await subscribe(bench, topic, "gone", dead_letters="dead")
     await subscribe(bench, topic, "gone-alone")
     await subscribe(bench, topic, "gone-twice", dead_letters="gone")
-    await subscribe(bench, topic, "gone-to-small", dead_letters="small")
-    long = "x" * 1_025
-    published = await publish(bench, topic, long, "short")
+    await subscribe(bench, topic, "gone-to-pool", dead_letters="pool")
+    published = await publish(bench, topic, NOT_FOR_POOLS, "good")
     outcomes = [{copy.subscription.endpoint.split(":")[5]: copy.outcome for copy in one.copies} for one in published]
     gone = {"gone": CopyOutcome.DEAD_LETTERED, "gone-alone": CopyOutcome.KEPT, "gone-twice": CopyOutcome.KEPT}
     assert outcomes == [
-        gone | {"small": CopyOutcome.DEAD_LETTERED, "gone-to-small": CopyOutcome.KEPT},
-        gone | {"small": CopyOutcome.DELIVERED, "gone-to-small": CopyOutcome.DEAD_LETTERED},
+        gone | {"pool": CopyOutcome.DEAD_LETTERED, "gone-to-pool": CopyOutcome.KEPT},
+        gone | {"pool": CopyOutcome.DELIVERED, "gone-to-pool": CopyOutcome.DEAD_LETTERED},
     ]
     assert all(bool(copy.reason) == (copy.outcome is not CopyOutcome.DELIVERED) for copy in published[1].copies)
-    assert sorted(await take_bodies(bench, dead)) == ["short", long, long]
-    assert await take_bodies(bench, small) == ["short", "short"]
+    assert sorted(await take_bodies(bench, dead)) == ["bad", "bad", "good"]
+    assert [one.body for one in await bench.stored(pool)] == ["good", "good"]
 
 
 async def test_a_dead_letter_queue_has_to_allow_the_topic_too(bench, topic):

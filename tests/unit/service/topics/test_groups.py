@@ -15,7 +15,7 @@ from cqs.service import queues
 from cqs.service.engine import Tuning
 from cqs.service.topics import publish as publishing
 from tests.support.engine import make_bench, spy_on_commits
-from tests.unit.service.topics.publishing import BASE_URL, create_topic, listen, publish, subscribe, take_bodies
+from tests.unit.service.topics.publishing import BASE_URL, NOT_FOR_POOLS, create_topic, listen, publish, subscribe, take_bodies
 
 ORIGIN = publishing.Origin(Mode.OPEN, BASE_URL)
 
@@ -72,17 +72,17 @@ async def test_each_call_has_its_own_urls_and_shard(bench):
     assert all(one[url].startswith(one["Message"]) for one in envelopes for url in ("SigningCertURL", "UnsubscribeURL"))
 
 
-async def test_a_raw_copy_is_held_to_the_settings_of_each_queue(bench):
+async def test_a_raw_copy_is_held_to_the_rules_of_each_queue(bench):
     topic = await create_topic(bench)
-    await bench.create("small", message_size_max=1_024)
+    await bench.create("pool", {"cqs:pool": "true"})
     for name in "abcdef":
         await listen(bench, topic, name)
-    await subscribe(bench, topic, "small")
+    await subscribe(bench, topic, "pool")
 
-    (published,) = await publish(bench, topic, "x" * 1_025)
+    (published,) = await publish(bench, topic, NOT_FOR_POOLS)
 
     refused = [one.subscription.endpoint for one in published.copies if one.outcome is not CopyOutcome.DELIVERED]
-    assert [arn.split(":")[5] for arn in refused] == ["small"]
+    assert [arn.split(":")[5] for arn in refused] == ["pool"]
 
 
 async def test_the_refused_copies_of_a_group_share_a_write(bench):

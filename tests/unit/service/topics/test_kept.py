@@ -17,7 +17,7 @@ from cqs.store.sqlite.store import SqliteStore
 from cqs.testing.clock import ManualClock
 from tests.support.engine import make_bench
 from tests.support.moves import finish, redrive
-from tests.unit.service.topics.publishing import create_topic, publish, recover, subscribe, take_bodies
+from tests.unit.service.topics.publishing import NOT_FOR_POOLS, create_topic, publish, recover, subscribe, take_bodies
 
 
 @pytest.fixture
@@ -187,16 +187,17 @@ async def test_a_redrive_that_broke_off_gives_a_fifo_queue_each_copy_once_in_ord
 
 async def test_concurrent_redrives_send_once_and_only_what_the_queue_takes(bench):
     topic, recovery = await start(bench)
-    await publish(bench, topic, "x" * 2_000, "short")
-    queue = await bench.create("gone", message_size_max=1_024)
+    await publish(bench, topic, NOT_FOR_POOLS, "x" * 2_000)
+    queue = await bench.create("gone", {"cqs:pool": "true"}, message_size_max=1_024)
     bench.slow()
 
     first, second = await asyncio.gather(redrive(recovery), redrive(recovery), return_exceptions=True)
     assert (first.status, first.stayed, str(second)) == ("FAILED", 1, RUNNING_ALREADY)
-    assert await take_bodies(bench, queue) == ["short"]
-    await queues.change_settings(bench.engine, queue, {"message_size_max": 2_048})
+    assert [one.body for one in await bench.stored(queue)] == ["x" * 2_000]
+    await queues.delete(bench.engine, queue)
+    queue = await bench.create("gone")
     await redrive(recovery)
-    assert await take_bodies(bench, queue) == ["x" * 2_000]
+    assert await take_bodies(bench, queue) == ["bad"]
 
 
 async def test_the_only_successor_of_an_ended_subscription_gets_its_dead_letters(bench):

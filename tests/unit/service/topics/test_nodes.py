@@ -116,12 +116,8 @@ async def test_a_queue_that_the_other_node_deleted_is_gone_or_new(parts, kind, n
 
 async def test_a_queue_takes_what_the_other_node_just_let_it_take(parts):
     town, a, b, _, topic = parts
-    queue = await a.create("small", message_size_max=1_024)
-    await subscribe(a, topic, queue.name)
+    queue = await listen(a, topic, "guarded")
     await town.beat()
-    queue = await queues.change_settings(a.engine, queue, {"message_size_max": 2_048})
-    await publish(b, topic, "x" * 2_000, "short")
-    assert sorted(await take_bodies(a, queue)) == ["short", "x" * 2_000]
 
     statement = {"Effect": "Allow", "Principal": {"Service": "sns.amazonaws.com"}, "Action": "sqs:SendMessage"}
     policy = json.dumps({"Statement": [statement | {"Resource": queue.arn}]})
