@@ -61,7 +61,11 @@ async def world():
             "TargetArn Reason: No endpoint found for the target arn specified",
         ),
         ("Publish", ON_TOPIC | {"Message": "x", "MessageGroupId": "a b"}, BAD_ORDERING_ID.format("Group")),
-        ("Publish", ON_TOPIC | {"Message": "x", "MessageDeduplicationId": "x" * 129}, BAD_ORDERING_ID.format("Deduplication")),
+        (
+            "Publish",
+            ON_TOPIC | {"Message": "x", "MessageDeduplicationId": "x" * 129},
+            BAD_ORDERING_ID.format("Deduplication"),
+        ),
         (
             "AddPermission",
             ON_TOPIC | {"Label": "l", "AWSAccountId": ["1234"], "ActionName": ["Publish"]},

@@ -8,14 +8,17 @@ import msgspec
 from msgspec.structs import replace
 
 from cqs.errors import BatchRequestTooLong, InvalidParameter, InvalidParameterValue
-from cqs.model import limits, numbers
+from cqs.model import limits
 from cqs.model.filters import documents
 from cqs.model.message import Attribute
+from cqs.model.numbers import Fault, find_fault
 from cqs.model.topic import SQS, WEBHOOK_PROTOCOLS, Notification, Topic
 from cqs.service import message_rules
 
 SUBJECT = re.compile(rf"(?![ \t]*\Z)[^\x00-\x08\x0a-\x1f\x7f-\x9f]{{1,{limits.SUBJECT_MAX}}}")
-SUBJECT_RULE = f"A subject has up to {limits.SUBJECT_MAX} characters, is not blank, and has no control character but tabs."
+SUBJECT_RULE = (
+    f"A subject has up to {limits.SUBJECT_MAX} characters, is not blank, and has no control character but tabs."
+)
 QUEUED_SIZE_MAX = 2_000_000
 """The largest copy that a queue takes from a topic, whatever its MaximumMessageSize. Every envelope of a topic of the
 default size fits, and that of any message without a mass of escapes. It is bounded since a receive reserves memory for
@@ -24,9 +27,9 @@ _NOT_IN_NAME = re.compile(r"[^\w.-]")
 _BEYOND_BMP = re.compile(rb"[\xf0-\xf4]")
 """Matches the first byte of a character above U+FFFF."""
 _NUMBER_FAULTS = {
-    numbers.Fault.NOT_A_NUMBER: "Could not cast message attribute '{name}' value to number.",
-    numbers.Fault.PRECISION: "Message attribute '{name}' number value [{text}] must have less than 38 precision digits.",
-    numbers.Fault.RANGE: "Message attribute '{name}' number value [{text}] scale must be 10^-128 and 10^126.",
+    Fault.NOT_A_NUMBER: "Could not cast message attribute '{name}' value to number.",
+    Fault.PRECISION: "Message attribute '{name}' number value [{text}] must have less than 38 precision digits.",
+    Fault.RANGE: "Message attribute '{name}' number value [{text}] scale must be 10^-128 and 10^126.",
 }
 
 
@@ -134,10 +137,12 @@ def _check_attribute(attribute: Attribute) -> None:
             f"The message attribute '{name}' must contain non-empty message attribute value for message attribute type "
             f"'{kind}'."
         )
-    if kind.startswith("Number") and (fault := numbers.find_fault(text := attribute.value.decode())):
+    if kind.startswith("Number") and (fault := find_fault(text := attribute.value.decode())):
         raise InvalidParameterValue(_NUMBER_FAULTS[fault].format(name=name, text=text))
     if not attribute.is_binary and _BEYOND_BMP.search(attribute.value):
-        hint = "As on SNS, the text of an attribute has no character above U+FFFF, such as an emoji. Use the type Binary."
+        hint = (
+            "As on SNS, the text of an attribute has no character above U+FFFF, such as an emoji. Use the type Binary."
+        )
         raise InvalidParameter(f"Invalid attribute value was passed in for message attribute {name}", hint)
     message_rules.check_attribute(attribute)
 

@@ -9,8 +9,8 @@ from cqs.auth.key_ring import KeyRing
 from cqs.client import Client
 from cqs.coherence.sealing import Sealing
 from cqs.model import limits
-from cqs.model.message import Message
 from cqs.model.identity import Mode
+from cqs.model.message import Message
 from cqs.model.topic import KEPT_ACCOUNT, Notification
 from cqs.service.topics import topics
 from cqs.store.identity import MemoryIdentities

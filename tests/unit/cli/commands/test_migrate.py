@@ -228,11 +228,11 @@ async def test_topics_and_subscriptions_that_are_left_out_are_named(old, new, mo
 async def test_undelivered_copies_that_stay_are_named(old, new):
     def publish():
         with Client(url_of(old), environ={}) as client:
-            arn = client.call_sns("CreateTopic", Name="events")["TopicArn"]
-            client.call_sns("Subscribe", TopicArn=arn, Protocol="sqs", Endpoint=f"{ARN}small")
-            client.call_sns("Publish", TopicArn=arn, Message="a" * 2_000)
+            arn, raw = client.call_sns("CreateTopic", Name="events")["TopicArn"], {"RawMessageDelivery": "true"}
+            client.call_sns("Subscribe", TopicArn=arn, Protocol="sqs", Endpoint=f"{ARN}small", Attributes=raw)
+            client.call_sns("Publish", TopicArn=arn, Message="\0")
 
-    await old.text("create", "small", "-a", "MaximumMessageSize=1024")
+    await old.text("create", "small")
     await asyncio.to_thread(publish)
 
     assert f"undelivered copies for {ARN}small stay" in (await migrate(old, new, "--dry-run")).stderr

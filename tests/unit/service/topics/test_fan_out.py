@@ -24,7 +24,15 @@ from cqs.store.sqlite.store import SqliteStore
 from cqs.testing.clock import ManualClock
 from tests.support.engine import make_bench
 from tests.support.moves import redrive
-from tests.unit.service.topics.publishing import NOT_FOR_POOLS, create_topic, listen, publish, recover, subscribe, take_bodies
+from tests.unit.service.topics.publishing import (
+    NOT_FOR_POOLS,
+    create_topic,
+    listen,
+    publish,
+    recover,
+    subscribe,
+    take_bodies,
+)
 
 KINDS = {
     "standard": {},

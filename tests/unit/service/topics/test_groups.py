@@ -15,7 +15,15 @@ from cqs.service import queues
 from cqs.service.engine import Tuning
 from cqs.service.topics import publish as publishing
 from tests.support.engine import make_bench, spy_on_commits
-from tests.unit.service.topics.publishing import BASE_URL, NOT_FOR_POOLS, create_topic, listen, publish, subscribe, take_bodies
+from tests.unit.service.topics.publishing import (
+    BASE_URL,
+    NOT_FOR_POOLS,
+    create_topic,
+    listen,
+    publish,
+    subscribe,
+    take_bodies,
+)
 
 ORIGIN = publishing.Origin(Mode.OPEN, BASE_URL)
 
