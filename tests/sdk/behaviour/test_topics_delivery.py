@@ -161,21 +161,21 @@ def test_fifo_topic_keeps_order_and_delivers_a_repeat_to_no_kind_of_queue(sns, s
     assert told[2:] == [("g", sha256(b"b").hexdigest()), ("g", "own")]
 
 
-def test_dead_letter_queue_gets_what_a_queue_refuses_or_misses(sns, sqs, new_topic, new_queue, subscribe):
+def test_dead_letter_queue_gets_what_a_queue_refuses_or_misses(sns, sqs, new_topic, new_queue, subscribe, unique):
     topic, dead = new_topic(), new_queue()
     redrive = json.dumps({"deadLetterTargetArn": arn(sqs, dead)})
-    small, _ = subscribe(topic, new_queue(MaximumMessageSize=1_024), RedrivePolicy=redrive, **RAW)
-    eleven = {f"a{number}": ATTRIBUTES["number"] for number in range(11)}
+    pool = sqs.create_queue(QueueName=unique("pool"), tags={"cqs:pool": "true"})["QueueUrl"]
+    subscribe(topic, pool, RedrivePolicy=redrive, **RAW)
     other, _ = subscribe(topic, **RAW)
 
-    sns.publish(TopicArn=topic, Message="x" * 1_025)
-    sns.publish(TopicArn=topic, Message="refused", MessageAttributes=eleven)
-    assert take(sqs, small, 1) == ["x" * 1_025]
-    sqs.delete_queue(QueueUrl=small)
+    sns.publish(TopicArn=topic, Message="good")
+    sns.publish(TopicArn=topic, Message="refused", MessageAttributes={"cqs.deliver-at": ATTRIBUTES["text"]})
+    assert take(sqs, pool, 1) == ["good"]
+    sqs.delete_queue(QueueUrl=pool)
     sns.publish(TopicArn=topic, Message="late")
 
     assert sorted(take(sqs, dead, 2)) == ["late", "refused"]
-    assert counts(sqs, other) == (2, 0, 0)
+    assert counts(sqs, other) == (3, 0, 0)
 
 
 def test_an_invalid_entry_of_a_batch_fails_alone_on_a_standard_topic(sns, sqs, new_topic, subscribe):
