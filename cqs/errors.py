@@ -4,7 +4,7 @@ here, once each, as SQS writes them.
     CqsError
     ├── SqsError                     sent to the client: one class per SQS error
     │   ├── QueueDoesNotExist  QueueNameExists  QueueDeletedRecently  PurgeQueueInProgress  OverLimit
-    │   ├── MessageNotInflight  ReceiptHandleIsInvalid  InvalidMessageContents
+    │   ├── MessageNotInflight  ReceiptHandleIsInvalid  InvalidMessageContents  InvalidAddress
     │   ├── InvalidAttributeName  InvalidAttributeValue  InvalidParameterValue  MissingParameter
     │   ├── EmptyBatchRequest  TooManyEntriesInBatchRequest  BatchEntryIdsNotDistinct  InvalidBatchEntryId
     │   ├── BatchRequestTooLong  UnsupportedOperation  ResourceNotFound  AccessDenied  RequestThrottled
@@ -154,6 +154,13 @@ class QueueDoesNotExist(SqsError):
         self.is_hidden = is_hidden
 
 
+class InvalidAddress(SqsError):
+    """Raised for a QueueUrl that is an ARN, or whose account is no account id."""
+
+    def __init__(self, address: str) -> None:
+        super().__init__(f"The address {address} is not valid for this endpoint.")
+
+
 class QueueNameExists(SqsError):
     """Raised when CreateQueue names an existing queue whose attributes differ."""
 
@@ -203,8 +210,10 @@ class MessageNotInflight(SqsError):
 class ReceiptHandleIsInvalid(SqsError):
     """Raised for a receipt handle that was not issued for this queue."""
 
-    def __init__(self, handle: str) -> None:
-        super().__init__(f'The input receipt handle "{handle}" is not a valid receipt handle.')
+    def __init__(self, text: str, alone: SqsError | None = None) -> None:
+        """`alone` is sent instead if the handle is not in a batch."""
+        super().__init__(text)
+        self.alone = alone
 
 
 class InvalidMessageContents(SqsError):

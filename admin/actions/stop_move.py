@@ -12,7 +12,7 @@ from ..render.formats import counted
 
 
 async def task(context: RequestContext, form: Form) -> ActionResult:
-    """Cancels the move task that the form names. Raises ResourceNotFound when there is none, or it has ended."""
+    """Cancels the move task that the form names. Raises as `cqs.service.moves.tasks.cancel`."""
     handle = form.text("handle")
     engine = context.console.engine
     found = await find_task(context, handle)

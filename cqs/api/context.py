@@ -16,6 +16,7 @@ from cqs.api.request import Client, Head, Request, is_from_command
 from cqs.api.urls import BaseUrls
 from cqs.errors import (
     AccessDenied,
+    InvalidAddress,
     InvalidParameterValue,
     QueueDeletedRecently,
     QueueDoesNotExist,
@@ -50,8 +51,8 @@ class Context(msgspec.Struct, gc=False):
     permit: Permit | None
 
     async def queue(self, url: str) -> Queue:
-        """Returns the queue of a QueueUrl, after checking the caller's access to it. Raises QueueDoesNotExist, what
-        access control raises, and StoreUnavailable when the queue is unknown here and the store does not answer."""
+        """Returns the queue of a QueueUrl, after checking the caller's access to it. Raises as `resolve_name` and
+        access control do, and StoreUnavailable when the queue is unknown here and the store does not answer."""
         try:
             return await self.queue_named(self.resolve_name(url))
         except QueueDoesNotExist as error:
@@ -69,7 +70,12 @@ class Context(msgspec.Struct, gc=False):
         self.caller = self.access.add_circumstances(self.caller, self.request, self.head)
 
     def resolve_name(self, url: str) -> QueueName:
-        """Returns the account and name in a QueueUrl. Raises QueueDoesNotExist."""
+        """Returns the account and name in a QueueUrl. Raises InvalidAddress, QueueDoesNotExist."""
+        if url.startswith("arn:"):
+            raise InvalidAddress(url).hinted(explain_url(url))
+        if self.access.mode is not Mode.OPEN and urls.parse_peer_name(url) and not urls.parse_own_name(url):
+            endpoint = urls.parse_endpoint(url) or self.base_urls.of(self.head)
+            raise InvalidAddress(f"{endpoint}/").hinted("The account in a queue's URL has twelve digits.")
         return urls.resolve_name(url, self.caller.account, self.access.mode is Mode.OPEN)
 
     async def queue_named(self, name: QueueName) -> Queue:

@@ -21,7 +21,7 @@ from cqs.api.call import LARGE_BYTES, PARKED, Call, Outcome
 from cqs.api.error_replies import ErrorReplies
 from cqs.api.errors import MethodNotAllowed
 from cqs.api.executor import Executor
-from cqs.api.families import JSON_CODECS, SQS, Family, negotiate
+from cqs.api.families import EXACT_CODECS, JSON_CODECS, SQS, Family, negotiate
 from cqs.api.http.memory_budget import UNCOUNTED_BYTES
 from cqs.api.protocol.codec import Codec, read_large
 from cqs.api.replies import Handover, Replies
@@ -30,7 +30,7 @@ from cqs.api.urls import BaseUrls
 from cqs.auth.credentials import KeysOutdated
 from cqs.errors import MissingAuthenticationToken, NotServing, RequestThrottled
 from cqs.model.action_table import ACTIONS
-from cqs.model.identity import Caller, Role
+from cqs.model.identity import Caller, Mode, Role
 from cqs.service.engine import Engine
 from cqs.util.clock import Clock
 from cqs.util.token_bucket import TokenBuckets
@@ -101,7 +101,8 @@ class Dispatcher:
         self.admission = admission = admission or Admission()
         self._base_urls, self._proxies = base_urls, proxies or Proxies()
         self._catch_up, self._successor, self._is_strict = catch_up, successor, is_strict
-        self._json: tuple[Family, Codec] = SQS, JSON_CODECS[is_strict]
+        self._is_open = access.mode is Mode.OPEN
+        self._json: tuple[Family, Codec] = SQS, (JSON_CODECS if self._is_open else EXACT_CODECS)[is_strict]
         self._exclusion = engine.cluster.membership.exclusion
         refusals = RefusalLog(engine.clock, engine.accounts, self._proxies, base_urls.public_url)
         errors = ErrorReplies(engine.clock, admission, refusals)
@@ -126,7 +127,7 @@ class Dispatcher:
         if request.is_json or (head.get(b"content-type"), request.target, request.method) == _JSON_CALL:
             family, codec = self._json
         else:
-            family, codec = negotiate(request, head, self._is_strict)
+            family, codec = negotiate(request, head, self._is_strict, self._is_open)
         try:
             if not request.is_plain and self._screen(request, head):
                 return
@@ -156,7 +157,7 @@ class Dispatcher:
     def _open_call(self, request: Request, caller: Caller, started_ns: int) -> Call:
         """Returns the call of a request that is not decoded."""
         head = index_headers(request.headers) if request.head is None else request.head
-        family, codec = negotiate(request, head, self._is_strict)
+        family, codec = negotiate(request, head, self._is_strict, self._is_open)
         return Call(
             self.engine, self.access, self._base_urls, "", caller, head, request.client, request, self._proxies, None,
             self.executor, family, codec, started_ns,
@@ -165,7 +166,8 @@ class Dispatcher:
     def _screen(self, request: Request, head: Head) -> bool:
         """Checks the request's method, and its origin if a web page may have sent it. Returns whether it is a browser's
         preflight request, which is then answered."""
-        self.origins.check(head, request.method)
+        is_verified = self.access.mode is not Mode.OPEN and request.method != b"OPTIONS"
+        self.origins.check(head, request.method, is_verified=is_verified)
         if request.method == b"OPTIONS":
             self.replies.answer_preflight(self._open_call(request, _ANONYMOUS, perf_counter_ns()))
         elif request.method not in (b"POST", b"GET"):

@@ -23,6 +23,7 @@ from cqs.errors import (
     NotServing,
     Overloaded,
     QueueDoesNotExist,
+    ReceiptHandleIsInvalid,
     RequestThrottled,
     ServiceUnavailable,
     SqsError,
@@ -68,6 +69,8 @@ class ErrorReplies:
     def _write(self, call: Call, error: Exception, request_id: str) -> tuple[str, Reply]:
         if isinstance(error, StoreBehind) and is_all_or_nothing(call.action):
             error = Overloaded()
+        elif isinstance(error, ReceiptHandleIsInvalid):
+            error = error.alone or error
         entry, text = call.family.to_error(error) if isinstance(error, SqsError) else (UNAVAILABLE, _UNAVAILABLE_TEXT)
         reply = call.codec.write_error(entry, text, request_id, call.head)
         if isinstance(error, SqsError) and error.hint:

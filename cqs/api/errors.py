@@ -4,8 +4,7 @@
     QueueDoesNotExist  com.amazonaws.sqs#QueueDoesNotExist   AWS.SimpleQueueService.NonExistentQueue   400
 
 Any exception other than an SqsError (the store is unavailable, a bug) becomes ServiceUnavailable: the client can
-conclude nothing about the outcome and should retry. As on AWS, JSON clients that do not set x-amzn-query-mode get
-status 400 instead of an entry's own status, except for entries marked `is_http` and server faults.
+conclude nothing about the outcome and should retry. As on AWS, the status is the same in both protocols.
 """
 
 import random
@@ -137,8 +136,8 @@ class WireError(NamedTuple):
     status: int
     is_sender: bool = True
     """Whether the caller is at fault, or the server."""
-    is_http: bool = False
-    """The status is the same in every protocol."""
+    text_member: str = "message"
+    """The JSON member that holds the text."""
 
     @property
     def fault(self) -> str:
@@ -154,11 +153,12 @@ def _common(name: str, code: str, status: int = 400) -> WireError:
 
 
 def _http(code: str, status: int) -> WireError:
-    return WireError(_CORAL + code + "Exception", code, status, is_http=True)
+    return WireError(_CORAL + code + "Exception", code, status)
 
 
 UNAVAILABLE = WireError(_CORAL + "ServiceUnavailableException", "ServiceUnavailable", 503, False, True)
-_THROTTLED = WireError(_SQS + "RequestThrottled", "RequestThrottled", 429, is_http=True)
+_DENIED = WireError(_CORAL + "AccessDeniedException", "AccessDenied", 403, text_member="Message")
+_THROTTLED = WireError(_SQS + "RequestThrottled", "RequestThrottled", 429)
 """The error for throttling, in SNS too. botocore's legacy mode retries by the status. Its standard mode and the SDK for
 Go go by the code, and do not know SNS's own `Throttled`."""
 
@@ -170,7 +170,8 @@ TABLE: dict[type[errors.SqsError], WireError] = {
     errors.OverLimit: _modelled("OverLimit", status=403),
     errors.QueueFull: _modelled("OverLimit", status=403),
     errors.MessageNotInflight: _modelled("MessageNotInflight", _PREFIX + "MessageNotInflight"),
-    errors.ReceiptHandleIsInvalid: _modelled("ReceiptHandleIsInvalid"),
+    errors.ReceiptHandleIsInvalid: _modelled("ReceiptHandleIsInvalid", status=404),
+    errors.InvalidAddress: _modelled("InvalidAddress", status=404),
     errors.InvalidMessageContents: _modelled("InvalidMessageContents"),
     errors.InvalidAttributeName: _modelled("InvalidAttributeName"),
     errors.InvalidAttributeValue: _modelled("InvalidAttributeValue"),
@@ -188,7 +189,7 @@ TABLE: dict[type[errors.SqsError], WireError] = {
     errors.InvalidParameterValue: _common("InvalidParameterValueException", "InvalidParameterValue"),
     errors.ReceiptHandleExpired: _common("InvalidParameterValueException", "InvalidParameterValue"),
     errors.MissingParameter: _common("MissingRequiredParameterException", "MissingParameter"),
-    errors.AccessDenied: _common("AccessDeniedException", "AccessDenied", 403),
+    errors.AccessDenied: _DENIED,
     errors.InvalidClientTokenId: _common("InvalidClientTokenId", "InvalidClientTokenId", 403),
     errors.SignatureDoesNotMatch: _common("SignatureDoesNotMatch", "SignatureDoesNotMatch", 403),
     errors.RequestExpired: _common("RequestExpired", "RequestExpired", 403),
@@ -204,7 +205,7 @@ TABLE: dict[type[errors.SqsError], WireError] = {
     errors.Deposed: UNAVAILABLE,
     errors.NotServing: UNAVAILABLE,
     KeysOutdated: UNAVAILABLE,
-    SerializationError: _common("SerializationException", "SerializationException"),
+    SerializationError: WireError(_CORAL + "SerializationException", "MalformedInput", 400, text_member="Message"),
     UnknownOperation: _common("UnknownOperationException", "UnknownOperationException", 404),
     InvalidAction: _common("InvalidActionException", "InvalidAction"),
     NoSuchVersion: _common("NoSuchVersionException", "NoSuchVersion"),
@@ -218,8 +219,8 @@ TABLE: dict[type[errors.SqsError], WireError] = {
     RequestEntityTooLarge: _http("RequestEntityTooLarge", 413),
     UnsupportedContentEncoding: _http("UnsupportedContentEncoding", 415),
     RequestHeaderFieldsTooLarge: _http("RequestHeaderFieldsTooLarge", 431),
-    OriginRefused: WireError(_CORAL + "AccessDeniedException", "AccessDenied", 403, is_http=True),
-    HostRefused: WireError(_CORAL + "AccessDeniedException", "AccessDenied", 403, is_http=True),
+    OriginRefused: _DENIED,
+    HostRefused: _DENIED,
 }
 SNS_TABLE = TABLE | {
     errors.AccessDenied: _modelled("AuthorizationError", status=403),

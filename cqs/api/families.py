@@ -20,6 +20,8 @@ from cqs.errors import SqsError
 _TARGET = TARGET_PREFIX.encode()
 JSON_CODECS = {False: JsonCodec(EXTENDED), True: JsonCodec(BY_TARGET)}
 """By whether the server is strict."""
+EXACT_CODECS = {False: JsonCodec(EXTENDED, is_exact=True), True: JsonCodec(BY_TARGET, is_exact=True)}
+"""Those of a server that is not open."""
 _QUERY, _QUERY_AS_JSON = QueryCodec(is_json=False), QueryCodec(is_json=True)
 _STATISTICS = StatisticsCodec()
 _SNS = {is_json: SnsCodec(is_json=is_json) for is_json in (False, True)}
@@ -114,11 +116,14 @@ before it."""
 DEFAULT = SQS
 
 
-def negotiate(request: Request, head: Head, is_strict: bool) -> tuple[Family, Codec]:
+def negotiate(request: Request, head: Head, is_strict: bool, is_open: bool = True) -> tuple[Family, Codec]:
     """Returns the API that a request is for, and the codec of its protocol. A request that no family recognizes is read
-    as a form for SQS."""
+    as a form for SQS. Only an open server takes `application/json` for the JSON protocol."""
     for family in FAMILIES:
         codec = family.find_codec(request, head, is_strict)
+        if codec is JSON_CODECS[is_strict] and not is_open:
+            is_plain_json = head.get(b"content-type", b"").startswith(b"application/json")
+            return family, _QUERY if is_plain_json else EXACT_CODECS[is_strict]
         if codec is not None:
             return family, codec
     return DEFAULT, _QUERY_AS_JSON if _accepts_json(head) else _QUERY

@@ -59,7 +59,12 @@ class Operation(msgspec.Struct, frozen=True, dict=True):
 
     @cached_property
     def decode(self) -> Callable[[bytes], Shape]:
-        """Decodes its input from JSON, and reads `5.0` and `"5"` as 5."""
+        """Decodes its input from JSON."""
+        return msgspec.json.Decoder(self.input).decode
+
+    @cached_property
+    def decode_loosely(self) -> Callable[[bytes], Shape]:
+        """Decodes as `decode` does, but reads `5.0` and `"5"` as 5."""
         return msgspec.json.Decoder(self.input, strict=False).decode
 
     @cached_property

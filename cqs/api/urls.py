@@ -2,6 +2,7 @@
 
 http://anything:1/a/123456789012/orders    accepted: the last two segments of the path count; host, port, query and the
                                            path of a public URL, which a proxy may strip from requests, are ignored
+123456789012/orders                        accepted: a path without a host, with or without its first slash
 orders   …/orders   …/queue/orders         accepted: the caller's own queue of that name
 …/dev/orders                               accepted in open mode, likewise: an account that is not twelve digits
 <scheme>://<host>[:<port>]/<account>/<name>      generated: a configured public URL, else X-Forwarded-*, else Host
@@ -25,7 +26,7 @@ URL_LENGTH_MAX = 2_048
 PEER_ACCOUNT = r"[A-Za-z0-9_.-]{1,64}"
 """Matches an account as other local SQS servers (peers) write it, which may be any word."""
 _PEER_PATH = re.compile(rf"/(?![0-9]{{12}}/){PEER_ACCOUNT}/([^/?#]+)/?(?:[?#].*)?", re.DOTALL)
-_QUEUE_PATH = re.compile(r"(?:/[^?#]*)?/([0-9]{12})/([^/?#]{1,240})/?(?:[?#].*)?", re.DOTALL)
+_QUEUE_PATH = re.compile(r"(?:(?:/[^?#]*)?/)?([0-9]{12})/([^/?#]{1,240})/?(?:[?#].*)?", re.DOTALL)
 _OWN_PATH = re.compile(r"(?:/queue)?/(?![0-9]{12}(?:[/?#]|\Z))([^/?#]+)/?(?:[?#].*)?", re.DOTALL)
 _URL = re.compile(r"(?:[A-Za-z][A-Za-z0-9+.-]*:)?//[^/?#]*(?=/)")
 _HOST = re.compile(r"[A-Za-z0-9._-]{1,253}(?::[0-9]{1,5})?|\[[0-9A-Fa-f:.]{2,45}\](?::[0-9]{1,5})?")
@@ -78,6 +79,12 @@ def parse_path(target: bytes) -> str:
     """Returns the path of a request target, which may also be a whole URL; without the query."""
     text = target.partition(b"?")[0].decode("latin-1")
     return text if text.startswith("/") else text[_url_end(text) :]
+
+
+def parse_endpoint(url: str) -> str:
+    """Returns the scheme and host of a URL, without a user and a password; "" for a path."""
+    scheme, slashes, host = url[: _url_end(url)].partition("//")
+    return scheme + slashes + host.rpartition("@")[2]
 
 
 def _url_end(url: str) -> int:

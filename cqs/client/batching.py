@@ -17,7 +17,7 @@ from cqs.shapes.batches import BatchResultErrorEntry
 
 CALLS_MAX = 8
 """The most calls under way at once, for one action and queue."""
-_ENTRY_ERRORS = ("InvalidParameterValue", "MissingParameter", "SerializationException")
+_ENTRY_ERRORS = ("InvalidParameterValue", "MissingParameter", "MalformedInput", "SerializationException")
 """The error codes with which one bad entry can fail a whole batch, as a FIFO message without a group does."""
 _LIST_ERROR = "Message attribute list values"
 """Begins the text of another such error, whose code has many other causes."""

@@ -321,7 +321,8 @@ class Listening:
     origins: tuple[str, ...] = setting(
         _LOCAL_ORIGINS,
         values.origins(),
-        "Origins of the web pages that may call the API (CORS). Requests with any other Origin header are refused. "
+        "Origins of the web pages that may call the API (CORS). Requests with any other Origin header are refused, "
+        "unless auth is not open and their signature covers that header. "
         "`:*` matches any port. If auth is open, CQS also checks the Host header of GET requests. To allow a name "
         "that CQS refuses there, add `http://NAME` to this list.",
     )

@@ -15,6 +15,7 @@ not verify and parse them; a handle that it has forgotten, or never knew, reads 
 
 import hashlib
 import hmac
+import re
 import struct
 from binascii import Error, a2b_base64, b2a_base64
 
@@ -32,6 +33,7 @@ _NUMBERS_PER_MS = 4_096
 _BYTES = 16 + 6 + 7 + 6 + _MAC_BYTES
 _pack = struct.Struct("16s6s7s6s").pack
 TEXT_LENGTH = _BYTES // 3 * 4
+BASE64 = re.compile(r"[A-Za-z0-9+/=]+")
 
 
 def first_receive_number(now_ms: int) -> int:
@@ -80,12 +82,16 @@ class Receipts:
 
     def read(self, handle: str, queue_uid: int) -> Receipt | None:
         """Returns the content of the handle, or None if this cluster did not issue it for a shard of this queue."""
-        receipt = self._written.pop(handle, None) or self._verified(handle)
+        receipt = self._written.pop(handle, None) or self.verify(handle)
         if receipt is None or (receipt.queue_uid != queue_uid and find_number(queue_uid, receipt.queue_uid) is None):
             return None
         return receipt
 
-    def _verified(self, handle: str) -> Receipt | None:
+    def verify(self, handle: str) -> Receipt | None:
+        """Returns the content of a handle of any queue, or None if this cluster did not issue it. As on AWS, more
+        base64 after its end is ignored."""
+        if len(handle) > TEXT_LENGTH and BASE64.fullmatch(handle):
+            handle = handle[:TEXT_LENGTH]
         if len(handle) != TEXT_LENGTH or not handle.isascii():
             return None
         try:

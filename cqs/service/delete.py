@@ -19,9 +19,9 @@ from time import perf_counter_ns
 
 from cqs.cache.interface import Outcome, Ticket
 from cqs.coherence.paths.shard_router import call_by_shard
-from cqs.errors import CqsError, ReceiptHandleExpired, ReceiptHandleIsInvalid, SqsError
+from cqs.errors import CqsError, MissingParameter, QueueDoesNotExist, ReceiptHandleExpired, ReceiptHandleIsInvalid, SqsError
 from cqs.model.queue import Queue
-from cqs.model.receipt import POPPED, Receipt
+from cqs.model.receipt import BASE64, POPPED, Receipt
 from cqs.service.engine import Engine
 
 FENCE_MS = 10_000
@@ -59,6 +59,20 @@ def delete_all(engine: Engine, parts: Sequence[tuple[Queue, Sequence[str]]]) -> 
     return _delete_parts(engine, decoded)
 
 
+def refuse_handle(engine: Engine, handle: str) -> ReceiptHandleIsInvalid:
+    """Returns the error for a handle that was not issued for the queue of its call."""
+    if not handle:
+        missing = MissingParameter.named("ReceiptHandle")
+        return ReceiptHandleIsInvalid(missing.text, missing)
+    if not BASE64.fullmatch(handle):
+        return ReceiptHandleIsInvalid("The input receipt handle is invalid.")
+    if (receipt := engine.receipts.verify(handle)) is None:
+        return ReceiptHandleIsInvalid(f'The input receipt handle "{handle}" is not a valid receipt handle.')
+    gone = QueueDoesNotExist().hinted("The receipt handle is from a queue that has been deleted.")
+    text = f'The receipt handle "{handle}" is not valid for this queue.'
+    return ReceiptHandleIsInvalid(text, None if engine.registry.of_uid(receipt.queue_uid) else gone)
+
+
 async def _delete_parts(engine: Engine, parts: Sequence[_Part]) -> list[Errors | CqsError]:
     started_ns = perf_counter_ns()
     results: list[Errors | CqsError] = []
@@ -68,7 +82,7 @@ async def _delete_parts(engine: Engine, parts: Sequence[_Part]) -> list[Errors |
     for queue, handles, receipts in parts:
         errors: Errors = [None] * len(handles)
         if not all(receipts):
-            errors = [None if one else ReceiptHandleIsInvalid(handles[index]) for index, one in enumerate(receipts)]
+            errors = [None if one else refuse_handle(engine, handles[index]) for index, one in enumerate(receipts)]
         leased = [one for one in receipts if one is not None and one.receive_number != POPPED]
         if queue.settings.is_fifo and leased:
             try:

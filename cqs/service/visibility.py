@@ -15,10 +15,11 @@ from functools import partial
 
 from cqs.coherence.paths.lease_changes import Change
 from cqs.coherence.paths.shard_router import call_by_shard
-from cqs.errors import CqsError, InvalidParameterValue, ReceiptHandleIsInvalid, SqsError
+from cqs.errors import CqsError, InvalidParameterValue, SqsError
 from cqs.model import limits
 from cqs.model.queue import Queue
 from cqs.model.receipt import Receipt
+from cqs.service.delete import refuse_handle
 from cqs.service.engine import Engine
 
 
@@ -43,19 +44,19 @@ async def change_all(
     None, and raises that of the write. `is_repeat` says that they are an SDK's retries."""
     receipts = [engine.receipts.read(handle, queue.uid) for handle, _ in changes]
     numbers, now_ms = await engine.coherence.locate(queue, receipts), engine.clock.now_ms()
-    checked = [_check(*change, receipt, now_ms) for change, receipt in zip(changes, receipts, strict=True)]
+    checked = [_check(engine, *change, receipt, now_ms) for change, receipt in zip(changes, receipts, strict=True)]
     return await call_by_shard(queue, numbers, checked, partial(_change_in_shard, engine, is_repeat))
 
 
-def _check(handle: str, timeout_ms: int, receipt: Receipt | None, now_ms: int) -> Change | SqsError:
+def _check(engine: Engine, handle: str, timeout_ms: int, receipt: Receipt | None, now_ms: int) -> Change | SqsError:
     """Returns the change, or the error of the rule that it violates."""
     if receipt is None:
-        return ReceiptHandleIsInvalid(handle)
+        return refuse_handle(engine, handle)
     if timeout_ms and now_ms + timeout_ms > receipt.received_ms + limits.VISIBILITY_S_MAX * 1000:
         return InvalidParameterValue.of(
             timeout_ms // 1000,
             "VisibilityTimeout",
-            f"Total VisibilityTimeout for the message is beyond the limit [{limits.VISIBILITY_S_MAX} seconds]",
+            f"Total VisibilityTimeout for the message is beyond the limit [{limits.VISIBILITY_S_MAX} seconds].",
         )
     return Change(handle, receipt, timeout_ms)
 

@@ -59,4 +59,4 @@ class ListMessageMoveTasksResult(Output, frozen=True, kw_only=True, gc=False):
 
     QUERY_NAMES: ClassVar[Mapping[str, str]] = {"Results": "ListMessageMoveTasksResultEntry"}
 
-    results: list[ListMessageMoveTasksResultEntry]
+    results: list[ListMessageMoveTasksResultEntry] = []

@@ -200,5 +200,5 @@ def code_of(headers: dict[str, str], body: bytes) -> str:
 def text_of(reply_body: bytes) -> str:
     """Returns the message of an error in either protocol, unescaped."""
     if reply_body.startswith(b"{"):
-        return str(json.loads(reply_body)["message"])
+        return str((body := json.loads(reply_body)).get("message", body.get("Message", "")))
     return ElementTree.fromstring(reply_body).findtext(".//{*}Message") or ""

@@ -7,7 +7,7 @@ from cqs.api.actions.sns.kept import build_recovery
 from cqs.api.context import Context
 from cqs.api.peer_names import translate_arn
 from cqs.api.request import is_from_command
-from cqs.errors import InvalidParameterValue, QueueDoesNotExist
+from cqs.errors import QueueDoesNotExist
 from cqs.model import limits
 from cqs.model.message_filter import Filter
 from cqs.model.queue import Queue
@@ -25,6 +25,10 @@ from cqs.shapes.move_tasks import (
     StartMessageMoveTaskResult,
 )
 from cqs.store.interface import MoveStatus, MoveTask
+
+
+class _FullResult(ListMessageMoveTasksResult, frozen=True, kw_only=True, gc=False, omit_defaults=False):
+    """Has its list even if that is empty, which the commands of earlier releases need."""
 
 
 async def start_message_move_task(context: Context, request: StartMessageMoveTaskRequest) -> StartMessageMoveTaskResult:
@@ -83,7 +87,9 @@ async def list_message_move_tasks(context: Context, request: ListMessageMoveTask
     await _authorize(context, source_arn)
     count_max = _within("MaxResults", request.max_results, limits.MOVE_TASKS_LISTED_MAX, absent=1)
     tasks = await move_tasks.listed(context.engine, source_arn, count_max)
-    return ListMessageMoveTasksResult(results=[_entry(task, is_from_command(context.head)) for task in tasks])
+    is_command = is_from_command(context.head)
+    result = _FullResult if is_command else ListMessageMoveTasksResult
+    return result(results=[_entry(task, is_command) for task in tasks])
 
 
 async def _authorize(context: Context, source_arn: str) -> Queue | None:
@@ -104,7 +110,7 @@ def _within(parameter: str, value: int | None, value_max: int, *, absent: int) -
     if value is None:
         return absent
     if not 1 <= value <= value_max:
-        raise InvalidParameterValue.of(value, parameter, f"Must be between 1 and {value_max}, if provided.")
+        raise move_tasks.refuse_number(parameter, value_max)
     return value
 
 

@@ -13,7 +13,6 @@ from cqs.errors import (
     InvalidParameterValue,
     MissingParameter,
     ReceiptHandleExpired,
-    ReceiptHandleIsInvalid,
     SqsError,
 )
 from cqs.model import ids, limits
@@ -23,6 +22,7 @@ from cqs.model.queue import Queue
 from cqs.service import message_rules
 from cqs.service.pools import cancel, leases, tenants, zones
 from cqs.service.pools import rules as pool_rules
+from cqs.service.delete import refuse_handle
 from cqs.shapes import pools as shapes
 from cqs.shapes.batches import BatchResultErrorEntry
 from cqs.telemetry.changes.notes import note
@@ -166,7 +166,7 @@ def _parse_change(context: Context, queue: Queue, entry: shapes.ChangeLeasesRequ
         raise InvalidParameterValue.of(for_ms, "Milliseconds", f"Must be between 0 and {most_ms}.")
     receipt = context.engine.receipts.read(entry.receipt_handle, queue.uid)
     if receipt is None:
-        raise ReceiptHandleIsInvalid(entry.receipt_handle[:200])
+        raise refuse_handle(context.engine, entry.receipt_handle[:200])
     if entry.attempt < 0:
         raise InvalidParameterValue.of(entry.attempt, "Attempt", "Must not be negative.")
     failure = Failure(entry.reason, entry.attempt, entry.traceback).trim() if kind is leases.Kind.DEAD_LETTER else None

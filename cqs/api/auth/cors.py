@@ -4,12 +4,15 @@ anything happens.
 
     what the browser sends                        meaning                                       answer
     Origin: listed                                a page that may                               served, CORS headers
+    Origin: another, under a checked signature    the holder of a key                           served, no CORS headers
     Origin: another, or null                      a page that may not                           403
     no Origin, Sec-Fetch-Site: none               typed into the address bar                    served
     no Origin, Sec-Fetch-Site: anything else      an image, a link, DNS rebinding               403
     neither, GET, Host may be a public name       perhaps DNS rebinding over plain http         403, open
     neither, GET, Host is 0.0.0.0 or the like     perhaps an image, unmarked by browsers        403, open
     neither                                       no browser: an SDK, curl                      served
+
+The signature must cover the Origin header. Otherwise a proxy that signs whatever it gets would lend its key to a page.
 """
 
 import re
@@ -28,6 +31,7 @@ _PRIVATE_NAME = re.compile(
 )
 """Matches the names that only a private network has: nobody can register one. The last alternative is for a Compose
 network or a Kubernetes namespace, since a top-level domain has only letters."""
+_SIGNS_ORIGIN = re.compile(rb"AWS4-HMAC-SHA256 Credential=[^, ]+, ?SignedHeaders=(?:[^,; ]+;)*origin[;,]")
 _ANY_PORT = ":*"
 _PREFLIGHT_SECONDS = b"600"
 _EXPOSED = b"x-amzn-RequestId, x-amzn-query-error, x-amz-retry-after"
@@ -62,11 +66,13 @@ class Origins:
             patterns.append(".*")
         self._allowed = re.compile("|".join(patterns).encode(), re.IGNORECASE) if patterns else None
 
-    def check(self, head: Head, method: bytes) -> None:
-        """Refuses, with OriginRefused, a request that a browser may have sent for a page that is not listed."""
+    def check(self, head: Head, method: bytes, *, is_verified: bool = False) -> None:
+        """Refuses, with OriginRefused, a request that a browser may have sent for a page that is not listed.
+        `is_verified` means that the request's signature is checked next."""
         origin = head.get(ORIGIN)
         if origin is not None:
-            if not self._is_allowed(origin):
+            is_signed = is_verified and _SIGNS_ORIGIN.match(head.get(b"authorization", b""))
+            if not (is_signed or self._is_allowed(origin)):
                 raise OriginRefused(origin.decode("latin-1")[:200])
         elif FETCH_SITE in head and head[FETCH_SITE] != b"none":
             raise OriginRefused("")

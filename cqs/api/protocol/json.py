@@ -10,10 +10,10 @@ from collections.abc import Mapping
 import msgspec
 
 from cqs.api import urls
-from cqs.api.errors import SerializationError, UnknownOperation, WireError
+from cqs.api.errors import TABLE, SerializationError, UnknownOperation, WireError
 from cqs.api.operations import BY_TARGET, EXTENDED, SHORT_BYTES_MAX, Operation
 from cqs.api.request import JSON_TYPE, Head, Reply, Request
-from cqs.errors import MissingParameter
+from cqs.errors import MissingParameter, QueueDoesNotExist, SqsError
 from cqs.shapes.shape import Shape
 
 CONTENT_TYPE = JSON_TYPE.decode()
@@ -23,22 +23,21 @@ _NULL = re.compile(r"Expected `.*`, got `null` - at `\$(.*)\.(\w+)`")
 """Matches msgspec's error for a null member. Optional members accept null, so that member is a required one."""
 _INDEX = re.compile(r"\[(\d+)\]")
 _NO_QUEUE_URL = str(MissingParameter.named("QueueUrl"))
+_WRONG_TYPE = re.compile(r"Expected `(\w+)[^`]*`, got `(\w+)`")
+_TOKENS = {"str": "STRING_VALUE", "int": "NUMBER_VALUE", "float": "NUMBER_VALUE"}
+_SCALARS = {"str": "String", "int": "Integer"}
+_UNKNOWN = TABLE[UnknownOperation]
 _encode = msgspec.json.Encoder().encode
 
 
-class _ErrorBody(msgspec.Struct, frozen=True, gc=False):
-    type_: str = msgspec.field(name="__type")
-    message: str
-
-
 class JsonCodec:
-    """Reads requests and writes replies in AWS JSON 1.0, the protocol of current SDKs. Only a client that sets
-    x-amzn-query-mode understands statuses other than 400."""
+    """Reads requests and writes replies in AWS JSON 1.0, the protocol of current SDKs."""
 
     is_form = False
 
-    def __init__(self, by_target: Mapping[bytes, Operation] = BY_TARGET) -> None:
-        self._by_target = by_target
+    def __init__(self, by_target: Mapping[bytes, Operation] = BY_TARGET, *, is_exact: bool = False) -> None:
+        """With `is_exact`, a number in quotes is refused, as on AWS."""
+        self._by_target, self._is_exact = by_target, is_exact
 
     def read(self, request: Request, head: Head) -> tuple[Operation, Shape]:
         operation = self._by_target.get(head.get(b"x-amz-target", b""))
@@ -51,13 +50,25 @@ class JsonCodec:
                 return operation, operation.decode(request.body)
             return operation, operation.decode_short(request.body or b"{}")
         except (ValueError, RecursionError) as error:
-            path = urls.parse_path(request.target)
-            if str(_explain(error, operation)) != _NO_QUEUE_URL or not urls.names_queue(path):
-                raise _explain(error, operation) from error
+            return operation, self._read_loosely(request, operation, _explain(error, operation))
+
+    def _read_loosely(self, request: Request, operation: Operation, error: SqsError) -> Shape:
+        """Decodes a request that has failed with this error, if only the form of a number or the lack of a QueueUrl is
+        at fault. Raises SqsError."""
+        if self._is_exact and error.text == _describe_wrong_type("int", "str"):
+            raise error
+        body, path = request.body or b"{}", urls.parse_path(request.target)
         try:
-            return operation, operation.decode(_with_queue_url(request.body or b"{}", path))
-        except (ValueError, RecursionError) as error:
-            raise _explain(error, operation) from error
+            return operation.decode_loosely(body)
+        except (ValueError, RecursionError) as cause:
+            if (error := _explain(cause, operation)).text != _NO_QUEUE_URL:
+                raise error from cause
+        if not urls.names_queue(path):
+            raise QueueDoesNotExist().hinted(_NO_QUEUE_URL)
+        try:
+            return operation.decode_loosely(_with_queue_url(body, path))
+        except (ValueError, RecursionError) as cause:
+            raise _explain(cause, operation) from cause
 
     def find_action(self, request: Request, head: Head) -> str:
         operation = self._by_target.get(head.get(b"x-amz-target", b""))
@@ -67,11 +78,11 @@ class JsonCodec:
         return Reply(200, b"" if output is None else _encode(output), CONTENT_TYPE, request_id)
 
     def write_error(self, entry: WireError, text: str, request_id: str, head: Head) -> Reply:
-        is_query_mode = head.get(b"x-amzn-query-mode", b"").lower() == b"true"
-        is_own_status = is_query_mode or entry.is_http or not entry.is_sender
         field = b"x-amzn-query-error", f"{entry.query_code};{entry.fault}".encode()
-        body = _encode(_ErrorBody(type_=entry.json_type, message=text))
-        return Reply(entry.status if is_own_status else 400, body, CONTENT_TYPE, request_id, (field,))
+        if entry is _UNKNOWN:
+            return Reply(400, _encode({"__type": entry.json_type}), CONTENT_TYPE, request_id, (field,))
+        body = _encode({"__type": entry.json_type, entry.text_member: text})
+        return Reply(entry.status, body, CONTENT_TYPE, request_id, (field,))
 
 
 def _with_queue_url(body: bytes, path: str) -> bytes:
@@ -92,7 +103,19 @@ def _explain(error: Exception, operation: Operation) -> MissingParameter | Seria
     null = _NULL.fullmatch(text)
     if null is not None:
         return MissingParameter.named(_parameter(null[1], null[2], shape))
-    return SerializationError(text)
+    wrong = _WRONG_TYPE.match(text)
+    if wrong is None:
+        return SerializationError(text)
+    return SerializationError(_describe_wrong_type(wrong[1], wrong[2])).hinted(text)
+
+
+def _describe_wrong_type(expected: str, found: str) -> str:
+    """Returns AWS's text for a member of the wrong type. The arguments are msgspec's names of types."""
+    if found == "object":
+        return "Start of structure or map found where not expected"
+    if found in _TOKENS and expected in _SCALARS:
+        return f"{_TOKENS[found]} cannot be converted to {_SCALARS[expected]}"
+    return "Unexpected field type"
 
 
 def _parameter(path: str, member: str, shape: type[Shape]) -> str:

@@ -15,6 +15,7 @@ _FORM = b"application/x-www-form-urlencoded"
 _ACTION = re.compile(rb"(?:^|&)Action=([A-Za-z]{1,80})(?:&|$)")
 _ACTION_WITHIN = 4_096
 """How many bytes of a form are searched for the action when the form is not parsed."""
+_WRONG_TYPE = "A call with X-Amz-Target is a POST with the Content-Type application/x-amz-json-1.0."
 _NO_QUEUE = TABLE[QueueDoesNotExist]
 _UNKNOWN = TABLE[UnknownOperation]
 
@@ -34,7 +35,7 @@ class QueryCodec:
         parameters = read_parameters(request, head)
         action = parameters.get("Action")
         if not action:
-            raise UnknownOperation
+            raise UnknownOperation().hinted(_WRONG_TYPE if b"x-amz-target" in head else "")
         path = "" if request.target == b"/" else urls.parse_path(request.target)
         operation = BY_NAME.get(action)
         if operation is None or (operation.action.resource != "queue" and urls.parse_queue_url(path) is not None):

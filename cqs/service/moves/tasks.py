@@ -27,6 +27,7 @@ it. The leader's table has the newest progress of a task; other nodes read it fr
 
 import binascii
 import contextlib
+import re
 import uuid
 from base64 import b64decode, b64encode
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
@@ -48,6 +49,7 @@ from cqs.errors import (
 )
 from cqs.model import ids, limits
 from cqs.model.features import MOVE_SCOPES, SUBSCRIPTION_MOVES
+from cqs.model.identity import ACCOUNT_ID
 from cqs.model.message_filter import EVERYTHING, Filter
 from cqs.model.queue import Queue, name_of_arn
 from cqs.model.sharding.shard import shard_of
@@ -70,6 +72,7 @@ FILTER_BYTES_MAX = 4_096
 """The largest filter of a task, which is stored with it."""
 POLL_S_MAX = 0.5
 _UUID_VERSION = 4
+_QUEUE_ARN = re.compile(r"arn:[^:]*:sqs:(?P<region>[^:]*):[^:]*:[^:]*")
 
 
 class _Handle(msgspec.Struct, frozen=True, rename="camel"):
@@ -135,8 +138,7 @@ async def start(
         await engine.coherence.registry_sync.load_by_arn(target_arn)
         _check_target(engine, source, target_arn)
     if not 0 <= rate_max <= limits.MOVE_RATE_MAX:
-        reason = f"Must be between 1 and {limits.MOVE_RATE_MAX}, if provided."
-        raise InvalidParameterValue.of(rate_max, "MaxNumberOfMessagesPerSecond", reason)
+        raise refuse_number("MaxNumberOfMessagesPerSecond", limits.MOVE_RATE_MAX)
     if len(msgspec.json.encode(wanted)) > FILTER_BYTES_MAX:
         raise InvalidParameterValue(f"The filters of a redrive may have {FILTER_BYTES_MAX:,} bytes in all.")
     is_plain = wanted is None and not subscribers and not engine.registry.list_archive_sources(source)
@@ -243,13 +245,15 @@ async def _lock_source(engine: Engine, task: MoveTask) -> AsyncIterator[None]:
 
 async def cancel(engine: Engine, handle: str) -> int:
     """Asks a task to stop. Returns how many messages the task has moved so far; a write in progress may still add to
-    it. Idempotent while the task is ending. Raises InvalidParameterValue for an invalid handle, ResourceNotFound if
-    there is no such task or it has ended, StoreUnavailable, OutcomeUnknown."""
+    it. Idempotent while the task is ending. Raises InvalidParameterValue for an invalid handle or a task that has
+    ended, ResourceNotFound if there is no such task, StoreUnavailable, OutcomeUnknown."""
     _source(engine, source_arn_of(handle))
     await refresh(engine)
     task = engine.moves.get(handle)
-    if task is None or task.status not in ACTIVE:
+    if task is None:
         raise ResourceNotFound("Task does not exist.")
+    if task.status not in ACTIVE:
+        raise InvalidParameterValue("Only active tasks can be cancelled.")
     task = msgspec.structs.replace(task, status=MoveStatus.CANCELLING)
     engine.moves.put(task)
     await engine.store.save_move_task(task)
@@ -286,25 +290,32 @@ def _source(engine: Engine, arn: str) -> Queue:
 
 def _check_target(engine: Engine, source: Queue, arn: str) -> None:
     named = name_of_arn(arn)
-    if named is not None and named.account != source.account:
+    if named is not None and named.account != source.account and ACCOUNT_ID.fullmatch(named.account):
         raise InvalidParameterValue("The source queue and the destination queue must belong to the same account.")
     target = _queue(engine, arn, "DestinationArn")
     if target.key == source.key:
         raise InvalidParameterValue("Source queue arn and destination queue arn cannot be the same.")
     if target.settings.is_fifo != source.settings.is_fifo:
-        raise InvalidParameterValue("The source queue and the destination queue must be of the same type.")
+        raise InvalidParameterValue("The source queue and destination queue must be of the same queue type.")
 
 
 def _queue(engine: Engine, arn: str, parameter: str) -> Queue:
-    if name_of_arn(arn) is None:
+    if (parts := _QUEUE_ARN.fullmatch(arn)) is None:
         raise InvalidParameterValue(
             f"You must use this format to specify the {parameter}: "
             "arn:<partition>:<service>:<region>:<account-id>:<resource-id>"
         )
     queue = engine.registry.of_arn(arn)
-    if queue is None or (engine.tuning.is_region_fixed and queue.arn != arn):
+    if queue is None or (engine.tuning.is_region_fixed and parts["region"] and queue.arn != arn):
         raise missing(parameter)
     return queue
+
+
+def refuse_number(parameter: str, value_max: int) -> InvalidParameterValue:
+    """Returns the error for a number that is out of range."""
+    return InvalidParameterValue(
+        f"Value for parameter {parameter} is invalid. Reason: You must enter a number that's between 1 and {value_max}."
+    )
 
 
 def missing(parameter: str) -> ResourceNotFound:

@@ -70,7 +70,7 @@ async def make_signed_world(mode: Mode = Mode.ENFORCED, tuning: Tuning | None = 
 def said(reply: Reply) -> tuple[int, str, str]:
     """Returns status, error type and message of a JSON response; "" and "" if it is not an error."""
     body = json.loads(reply.body or b"{}")
-    return reply.status, body.get("__type", "").rpartition("#")[2], body.get("message", "")
+    return reply.status, body.get("__type", "").rpartition("#")[2], body.get("message", body.get("Message", ""))
 
 
 def members(reply: Reply) -> dict[str, Any]:

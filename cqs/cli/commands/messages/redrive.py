@@ -198,7 +198,7 @@ def _start_task(
 
 
 def _list_tasks(session: Session, source: str) -> list[dict[str, Any]]:
-    return list(session.client.call("ListMessageMoveTasks", SourceArn=source, MaxResults=10)["Results"])
+    return list(session.client.call("ListMessageMoveTasks", SourceArn=source, MaxResults=10).get("Results", ()))
 
 
 def _wait(session: Session, source: str) -> dict[str, Any]:
