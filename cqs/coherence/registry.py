@@ -85,6 +85,10 @@ class Registry:
         """Returns whether a queue has this uid, or a recently discarded one had it."""
         return uid in self._by_uid or uid in self._discarded
 
+    def has_shard(self, uid: int) -> bool:
+        """Returns whether a shard of an existing queue has this uid."""
+        return uid in self._by_uid or uid in self._shards
+
     def of_arn(self, arn: str) -> Queue | None:
         key = name_of_arn(arn)
         return None if key is None else self.get(key)

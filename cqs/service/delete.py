@@ -70,7 +70,7 @@ def refuse_handle(engine: Engine, handle: str) -> ReceiptHandleIsInvalid:
         return ReceiptHandleIsInvalid(f'The input receipt handle "{handle}" is not a valid receipt handle.')
     gone = QueueDoesNotExist().hinted("The receipt handle is from a queue that has been deleted.")
     text = f'The receipt handle "{handle}" is not valid for this queue.'
-    return ReceiptHandleIsInvalid(text, None if engine.registry.of_uid(receipt.queue_uid) else gone)
+    return ReceiptHandleIsInvalid(text, None if engine.registry.has_shard(receipt.queue_uid) else gone)
 
 
 async def _delete_parts(engine: Engine, parts: Sequence[_Part]) -> list[Errors | CqsError]:
