@@ -156,7 +156,7 @@ def _http(code: str, status: int) -> WireError:
     return WireError(_CORAL + code + "Exception", code, status)
 
 
-UNAVAILABLE = WireError(_CORAL + "ServiceUnavailableException", "ServiceUnavailable", 503, False, True)
+UNAVAILABLE = WireError(_CORAL + "ServiceUnavailableException", "ServiceUnavailable", 503, False)
 _DENIED = WireError(_CORAL + "AccessDeniedException", "AccessDenied", 403, text_member="Message")
 _THROTTLED = WireError(_SQS + "RequestThrottled", "RequestThrottled", 429)
 """The error for throttling, in SNS too. botocore's legacy mode retries by the status. Its standard mode and the SDK for

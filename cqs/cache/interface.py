@@ -145,8 +145,8 @@ class BackoffRule(msgspec.Struct, frozen=True):
 class TakeRequest(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """Describes what a receive asks of the cache. An empty `request_id` turns replays off. On a FIFO shard it is the
     ReceiveRequestAttemptId: a repeat within `replay_ms` returns the same messages and receive numbers and restarts
-    their visibility timeout. If one of them was deleted or changed or has timed out since, it is a new receive. An
-    empty answer is not kept."""
+    their visibility timeout. If one of them was deleted or changed or has timed out since, it is a new receive, unless
+    `is_checked`. An empty answer is not kept."""
 
     count_max: int
     visibility_ms: int
@@ -156,6 +156,9 @@ class TakeRequest(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     in_flight_max: int = 120_000
     request_id: str = ""
     replay_ms: int = 10_000
+    is_checked: bool = False
+    """A repeat that can't be replayed, or has another count or timeout, gets a `Refusal` and takes nothing. If a
+    message of the answer was given back, nobody has got that answer, so the repeat is a new receive."""
     is_waiting: bool = False
     """The receive is long polling: if nothing is taken, its node is notified of messages that become ready from then on
     (`cqs.cache.wakeups`)."""
@@ -202,6 +205,15 @@ class Received(msgspec.Struct, frozen=True, gc=False):
         return Ticket(self.address, self.receive_number)
 
 
+class Refusal(Enum):
+    """Says why the repeat of a take is refused."""
+
+    CHANGED = "changed"
+    """One of its messages was deleted, had its visibility changed, or was received again."""
+    UNFIT = "unfit"
+    """It has another count or timeout, or the leases have run out."""
+
+
 class Taken(msgspec.Struct, frozen=True, gc=False):
     """Holds the result of a take: the messages to deliver, the dead and expired ones, or why there are none."""
 
@@ -228,6 +240,7 @@ class Taken(msgspec.Struct, frozen=True, gc=False):
     """It repeats the answer to an earlier take with the same `request_id`."""
     superseded: Sequence[int] = ()
     """Addresses that were taken for an attempt whose retry has come. The caller gives back those among `received`."""
+    refusal: Refusal | None = None
 
     @property
     def is_unfinished(self) -> bool:
@@ -420,7 +433,7 @@ class QueueCache(Protocol):
 
     async def find_ready(self, shards: Sequence[Shard], request: TakeRequest) -> dict[Shard, bool]:
         """Finds those of a queue's shards on which this take would do or report something, or that can't be reached.
-        They are returned in their order, with True for one that would replay the request. On the others, the take would
+        They are returned in their order, with True for one that would replay or refuse it. On the others, the take would
         come back empty; a waiting request is registered there as it would be. One step for each cache server; takes
         nothing."""
 

@@ -48,8 +48,8 @@ async def receive_all(
 
     A pop, a retry, a receive with an attempt id and one from a sharded queue must come alone. A receive's own error is
     OverLimit (short poll, standard queue without a concurrency), or RequestThrottled if too many receives of the
-    account wait. What fails them all is raised: QueueDoesNotExist, Overloaded, StoreUnavailable, and for a pop
-    OutcomeUnknown and UnsupportedOperation."""
+    account wait. What fails them all is raised: QueueDoesNotExist, Overloaded, StoreUnavailable,
+    InvalidParameterValue for an attempt id, and for a pop OutcomeUnknown and UnsupportedOperation."""
     if request.attempt_id:
         message_rules.check_attempt(queue.settings, request.attempt_id)
     first = receivers[0]

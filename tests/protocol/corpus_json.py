@@ -6,7 +6,8 @@ from cqs.api.request import Request
 from tests.protocol.case import Case
 from tests.protocol.world import FORM, HOST, JSON, STANDARD, json_request
 
-SERIALIZATION = "SerializationException"
+SERIALIZATION = "MalformedInput"
+NO_QUEUE = "AWS.SimpleQueueService.NonExistentQueue"
 MISSING = "MissingParameter"
 
 
@@ -59,8 +60,8 @@ _WRONG_INTEGERS = {
 }
 
 CASES = [
-    Case("empty body", json_request("SendMessage", b""), 400, MISSING, "QueueUrl"),
-    Case("empty object", send(b"{}"), 400, MISSING, "The request must contain the parameter QueueUrl."),
+    Case("empty body", json_request("SendMessage", b""), 400, NO_QUEUE),
+    Case("empty object", send(b"{}"), 400, NO_QUEUE),
     *(Case(f"not JSON: {name}", send(body), 400, SERIALIZATION) for name, body in _IS_NOT_JSON.items()),
     *(Case(f"not an object: {name}", send(body), 400, SERIALIZATION) for name, body in _IS_NOT_AN_OBJECT.items()),
     *(
@@ -68,7 +69,7 @@ CASES = [
         for name, value in _WRONG_INTEGERS.items()
     ),
     *(Case(f"count is {value}", receive_with("MaxNumberOfMessages", value), 200) for value in ('"5"', "5.0", "1e1")),
-    Case("body is a number", send(b'{"QueueUrl":"u","MessageBody":5}'), 400, SERIALIZATION, "$.MessageBody"),
+    Case("body is a number", send(b'{"QueueUrl":"u","MessageBody":5}'), 400, SERIALIZATION, "NUMBER_VALUE"),
     Case("body is null", send(b'{"QueueUrl":"u","MessageBody":null}'), 400, MISSING, "MessageBody"),
     Case("body is missing", send(b'{"QueueUrl":"' + _URL + b'"}'), 400, MISSING, "MessageBody"),
     Case("url is a list", send(b'{"QueueUrl":["u"],"MessageBody":"x"}'), 400, SERIALIZATION),
@@ -102,13 +103,13 @@ CASES = [
     Case(
         "entries is null", json_request("SendMessageBatch", b'{"QueueUrl":"u","Entries":null}'), 400, MISSING, "Entries"
     ),
-    Case("no target", targeted(), 404, "UnknownOperationException"),
-    Case("unknown action", targeted(b"AmazonSQS.Nope"), 404, "UnknownOperationException"),
-    Case("lower-case target", targeted(b"amazonsqs.listqueues"), 404, "UnknownOperationException"),
-    Case("target of another service", targeted(b"DynamoDB_20120810.ListTables"), 404, "UnknownOperationException"),
-    Case("target without prefix", targeted(b"ListQueues"), 404, "UnknownOperationException"),
-    Case("target with a tail", targeted(b"AmazonSQS.ListQueues/"), 404, "UnknownOperationException"),
-    Case("target that is not text", targeted(b"AmazonSQS.\xff"), 404, "UnknownOperationException"),
+    Case("no target", targeted(), 400, "UnknownOperationException"),
+    Case("unknown action", targeted(b"AmazonSQS.Nope"), 400, "UnknownOperationException"),
+    Case("lower-case target", targeted(b"amazonsqs.listqueues"), 400, "UnknownOperationException"),
+    Case("target of another service", targeted(b"DynamoDB_20120810.ListTables"), 400, "UnknownOperationException"),
+    Case("target without prefix", targeted(b"ListQueues"), 400, "UnknownOperationException"),
+    Case("target with a tail", targeted(b"AmazonSQS.ListQueues/"), 400, "UnknownOperationException"),
+    Case("target that is not text", targeted(b"AmazonSQS.\xff"), 400, "UnknownOperationException"),
     Case("JSON under another content type", targeted(b"AmazonSQS.ListQueues", content_type=b"text/plain"), 200),
     Case(
         "form under a JSON header",

@@ -216,16 +216,23 @@ HANDLES = [
             "DeleteMessage",
             {"QueueUrl": STANDARD, "ReceiptHandle": handle},
             BAD_HANDLE,
-            "is not a valid receipt handle.",
+            text,
+            404,
         )
-        for handle in ("", "garbage", "a" * 60, "<flipped>", "<handle>x", "<foreign>", "\U0001f600", "h" * MIB)
+        for text, handles in {
+            "is not a valid receipt handle.": ("garbage", "a" * 60, "<flipped>", "x<handle>", "<foreign>", "h" * MIB),
+            "The input receipt handle is invalid.": ("\U0001f600", "a-b", "<handle>,x"),
+        }.items()
+        for handle in handles
     ),
-    Meaning("handle at another queue", "DeleteMessage", {"QueueUrl": FIFO, "ReceiptHandle": "<handle>"}, BAD_HANDLE),
+    Meaning("delete with no handle", "DeleteMessage", {"QueueUrl": STANDARD, "ReceiptHandle": ""}, "MissingParameter"),
+    Meaning("handle at another queue", "DeleteMessage", {"QueueUrl": FIFO, "ReceiptHandle": "<handle>"}, BAD_HANDLE, "is not valid for this queue.", 404),
     Meaning(
         "change with garbage",
         "ChangeMessageVisibility",
         {"QueueUrl": STANDARD, "ReceiptHandle": "x", "VisibilityTimeout": 1},
         BAD_HANDLE,
+        status=404,
     ),
     Meaning(
         "change without a timeout",

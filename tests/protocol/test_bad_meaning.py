@@ -154,5 +154,5 @@ async def test_a_control_character_is_refused_however_it_is_written(character):
     replies = [await world.dispatcher.dispatch(one) for one in requests]
 
     codes = [code_of(headers_of(one), one.body) for one in replies]
-    assert codes == ["InvalidMessageContents", "SerializationException", "InvalidMessageContents"]
+    assert codes == ["InvalidMessageContents", "MalformedInput", "InvalidMessageContents"]
     assert world.state() == before

@@ -120,13 +120,13 @@ async def test_requests_are_logged_when_asked_and_never_their_contents(is_loggin
         }
 
 
-async def test_statuses_collapse_for_json_clients_that_do_not_know_query_mode() -> None:
+async def test_statuses_are_the_same_without_query_mode() -> None:
     world = await make_world()
     request = json_request("ListMessageMoveTasks", b'{"SourceArn":"arn:aws:sqs:us-east-1:000000000000:nope"}')
     plain = [header for header in request.headers if header[0] != b"x-amzn-query-mode"]
 
     reply = await world.dispatcher.dispatch(request)
-    collapsed = await world.dispatcher.dispatch(msgspec.structs.replace(request, headers=plain))
+    without = await world.dispatcher.dispatch(msgspec.structs.replace(request, headers=plain))
 
-    assert (reply.status, collapsed.status) == (404, 400)
-    assert reply.body == collapsed.body
+    assert (reply.status, without.status) == (404, 404)
+    assert reply.body == without.body

@@ -77,7 +77,7 @@ async def test_listed_page_is_served_and_may_read_the_answer(origin: str) -> Non
     good = await world.dispatcher.dispatch(json_request("ListQueues", b"{}", *page))
     bad = await world.dispatcher.dispatch(json_request("Nope", b"{}", *page))
 
-    assert (good.status, bad.status) == (200, 404)
+    assert (good.status, bad.status) == (200, 400)
     for reply in (good, bad):
         headers = headers_of(reply)
         assert headers["access-control-allow-origin"] == origin

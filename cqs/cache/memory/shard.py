@@ -214,6 +214,8 @@ class MemoryShard:
         if request.retention_ms != ledger.retention_ms:
             ledger.set_retention(request.retention_ms)
         if request.request_id and self._replays is not None:
+            if self.residency is _READY and (refusal := self._replays.find_refusal(request, now_ms)):
+                return Taken(received=[], refusal=refusal)
             repeated = self._replays.repeat(request, now_ms)
             if repeated:
                 return Taken(received=repeated, is_replay=True)
@@ -289,7 +291,9 @@ class MemoryShard:
         return Taken(received, dead, expired)
 
     def would_replay(self, request: TakeRequest, now_ms: int) -> bool:
-        return self._replays is not None and bool(self._replays.find(request.request_id, now_ms))
+        """Returns whether a take would be replayed or refused."""
+        replays = self._replays
+        return bool(replays and (replays.find(request.request_id, now_ms) or replays.find_refusal(request, now_ms)))
 
     def is_empty_for(self, request: TakeRequest, now_ms: int) -> bool:
         """Returns whether a take that is no replay would do and report nothing."""

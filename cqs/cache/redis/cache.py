@@ -34,6 +34,7 @@ from cqs.cache.interface import (
     KeyClaim,
     Outcome,
     Page,
+    Refusal,
     Residency,
     Revealed,
     ShardState,
@@ -178,6 +179,8 @@ class RedisCache:
         )
         freed = 0 if request.visibility_ms else request.count_max
         revealed, calls = 0, self._encode_calls(request.invocations, request.count_max)
+        if request.is_checked and not slot:
+            calls = [1]
         for _ in range(LOOKS_MAX):
             try:
                 received_ms, *received = await self._run(_TAKE, shard, *words, *calls, freed=freed)
@@ -199,6 +202,8 @@ class RedisCache:
                 break
         if residency == b"o":
             return Taken(received=[], is_outdated=True)
+        if residency not in codec.RESIDENCY:
+            return Taken(received=[], refusal=Refusal(residency.decode()))
         leased = codec.decode_received(received, received_ms)
         if old:
             leased = [replace(one, replaced_number=int(number)) for one, number in zip(leased, old, strict=True)]
@@ -249,7 +254,9 @@ class RedisCache:
 
     async def find_ready(self, shards: Sequence[Shard], request: TakeRequest) -> dict[Shard, bool]:
         words = request.in_flight_max, request.request_id.encode(), int(request.is_waiting), request.pool_version
-        retry = self._encode_calls(request.invocations, request.count_max) if request.retry else ()
+        retry = self._encode_calls(request.invocations, request.count_max) if request.retry else []
+        if request.is_checked and request.request_id:
+            retry = [b"%d,%d" % (request.count_max, request.visibility_ms)]
         found = await self.scripts.run_on_server(_FIND_READY, shards, *words, *retry)
         return {shards[index]: bool(is_replay) for index, is_replay in found}
 

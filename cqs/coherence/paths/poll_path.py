@@ -16,14 +16,14 @@ from time import perf_counter_ns
 import msgspec
 
 from cqs.cache import pace
-from cqs.cache.interface import Received, Taken, TakeRequest
+from cqs.cache.interface import Refusal, Received, Taken, TakeRequest
 from cqs.coherence.paths.dead_letters import DeadLetters
 from cqs.coherence.paths.pop_path import LEASE_MS, PopPath
 from cqs.coherence.paths.read_path import FromStore, ReadPath
 from cqs.coherence.paths.shard_router import ShardRouter
 from cqs.coherence.shared import Mechanism
 from cqs.coherence.state.releases import Releases
-from cqs.errors import Overloaded, ServiceUnavailable, UnsupportedOperation
+from cqs.errors import InvalidParameterValue, Overloaded, ServiceUnavailable, UnsupportedOperation
 from cqs.model import limits
 from cqs.model.flow import Flow
 from cqs.model.invocation import Invocation
@@ -143,6 +143,7 @@ class PollPath(Mechanism):
             in_flight_max=self.in_flight_max,
             request_id=request.attempt_id,
             replay_ms=limits.ATTEMPT_WINDOW_MS,
+            is_checked=request.attempt_id != "" and not request.is_waiting,
             is_waiting=request.is_waiting or (will_wait and is_one_shard),
             pool_version=queue.pool_version,
             invocations=invocations if request.turns == 1 else invocations[:1],
@@ -158,7 +159,7 @@ class PollPath(Mechanism):
                 )
             self.pop_path.check_possible(queue)
             take = msgspec.structs.replace(
-                take, visibility_ms=LEASE_MS, receive_count_max=0, request_id="", invocations=()
+                take, visibility_ms=LEASE_MS, receive_count_max=0, request_id="", is_checked=False, invocations=()
             )
             poll_shard = partial(self._pop_shard, partial(is_wanted, queue))
         if queue.paused_until_ms and (paused_ms := queue.paused_until_ms - self.clock.now_ms()) > 0:
@@ -197,7 +198,7 @@ class PollPath(Mechanism):
 
         first = None if take.request_id or take.retry else self.router.pick(queue, woken_for)
         result = Polled([]) if first is None else await ask(first)
-        if result.deliveries or result.superseded or will_wait or _is_queue_held(result):
+        if result.deliveries or result.superseded or (will_wait and not take.is_checked) or _is_queue_held(result):
             return result
         for shard in await self.router.find_ready(queue, take, woken_for):
             polled = await ask(shard)
@@ -218,11 +219,14 @@ class PollPath(Mechanism):
             began_s = self.clock.monotonic_s()
             if number == 1:
                 until_s = began_s + _TOP_UP_S_MAX
+                take = msgspec.structs.replace(take, is_checked=False)  # It may have dropped its own first answer.
             elif began_s >= until_s:
                 break
             taken = await read_path.take(queue, take, request.is_cache_only, permit=late_permit)
             if not isinstance(taken, Taken):
                 return self._deliver(queue, request, taken.received, started_ns, from_store=True)
+            if taken.refusal is not None:
+                raise _refuse_attempt(request.attempt_id, taken.refusal)
             turns = None
             if request.turns > 1 and take.visibility_ms:
                 taken, turns = await self._take_turns(queue, take, taken, request)
@@ -367,6 +371,16 @@ class PollPath(Mechanism):
 
 async def _report_paused(paused_ms: int) -> Polled:
     return Polled([], paused_ms=paused_ms)
+
+
+def _refuse_attempt(attempt_id: str, refusal: Refusal) -> InvalidParameterValue:
+    if refusal is Refusal.CHANGED:
+        reason = "The receiveRequestAttemptId is not valid anymore since the receive call is not retryable."
+        error = InvalidParameterValue.of(attempt_id, "ReceiveRequestAttemptId", reason)
+        return error.hinted("A message of that receive was deleted, changed or received again. Use a new id.")
+    name = "receiveRequestDeduplicationId"
+    error = InvalidParameterValue.of(attempt_id, name, f"{name} is invalid.")
+    return error.hinted("A retry must have the same count and visibility timeout, and come before that timeout ends.")
 
 
 def _is_queue_held(polled: Polled) -> bool:

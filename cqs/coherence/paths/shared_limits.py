@@ -48,7 +48,7 @@ class SharedLimits(Mechanism):
         measure = self.metrics.cache.of("take").measure
         if request.request_id or request.retry:
             repeated = await measure(self.cache.take(shard, replace(request, in_flight_max=0)))
-            if repeated.received or repeated.revealed:
+            if repeated.received or repeated.revealed or repeated.refusal:
                 return repeated
         async with self._locks[queue.uid]:
             if not (is_locked := await self._lock(queue, token, LOCK_MS)):

@@ -2,6 +2,9 @@
 (`cqs.service.moves.walk`). It walks again while it finds fewer than were counted and still gets on, since a message may
 have been hidden at its turn. It fails if chosen messages stay.
 
+A task for all messages that has moved none keeps looking for a while, as on AWS. So a program can cancel a task that it
+has just started, and a message that somebody has just looked at is still moved.
+
 A task that resumes after a restart finds what is still there, so it moves nothing twice. If the node that ran the task
 has died, the task waits for the messages which that node had taken:
 
@@ -38,6 +41,8 @@ from cqs.util.retry import Backoff
 BATCH_MAX = 100
 HELD_POLL_MS = 1_000
 """How often a runner looks again for messages that a mover that died has taken."""
+IDLE_MS, IDLE_HIDDEN_MS = 2_000, 60_000
+"""For how long after its start a task that has moved nothing goes on, and for how long if it has met hidden messages."""
 SAVE_EVERY = 1_000
 """Messages between two saves of the progress if the task has no rate."""
 GRACE_S = 2.0
@@ -99,7 +104,7 @@ class Mover:
             if self._held_until_ms is None:
                 self._held_until_ms = await _begin(engine, handle)
                 return Sleep(0)  # That may have taken longer than this node leads.
-            wait_ms = await _finish_on_cancel(self.step())
+            wait_ms = await _finish_on_cancel(self.step(may_idle=True))
         except Exception as error:
             self._walk = Walk()
             _log.warning("move_task_step_failed", reason=report_failure(error))
@@ -109,9 +114,9 @@ class Mover:
         self._backoff.reset()
         return DONE if wait_ms is None else Sleep(wait_ms / 1_000)
 
-    async def step(self) -> int | None:
+    async def step(self, *, may_idle: bool = False) -> int | None:
         """Moves one batch. Returns how long to wait before the next step (ms), or None if the task has ended. Raises
-        CqsError if the store or cache failed."""
+        CqsError if the store or cache failed. Without `may_idle`, a task that has moved nothing ends at once."""
         engine, task = self._engine, self._engine.moves.get(self._handle)
         if task is None or task.status not in ACTIVE:
             return None
@@ -120,6 +125,9 @@ class Mover:
         status, failure = _status(engine, task, source, engine.clock.now_ms())
         if status is MoveStatus.RUNNING and source is not None:
             status, failure = await self._advance(source, task)
+            if may_idle and status is not MoveStatus.RUNNING and self._is_idling(task, status):
+                self._walk = Walk()
+                return HELD_POLL_MS
         after, walk = engine.moves.get(task.handle), self._walk
         assert after is not None, "an active task stays in the table"
         if status is not MoveStatus.RUNNING:
@@ -157,6 +165,14 @@ class Mover:
         if failure and engine.registry.list_archive_sources(source):
             failure += " Until they are moved or deleted, a repeat takes no messages that were archived later."
         return MoveStatus.FAILED if failure else MoveStatus.COMPLETED, failure
+
+    def _is_idling(self, task: MoveTask, status: MoveStatus) -> bool:
+        """Returns whether a task that would end with this status looks again instead."""
+        scope, walk = read_scope(task), self._walk
+        if task.moved or walk.moved or not scope.filter.is_empty or scope.is_of_subscription:
+            return False
+        idle_ms = IDLE_HIDDEN_MS if walk.hidden and status is MoveStatus.COMPLETED else IDLE_MS
+        return 0 <= self._engine.clock.now_ms() - task.started_ms < idle_ms
 
     async def _wait_for_held(self, source: Queue) -> bool:
         """Waits a moment if a mover that died may still hold messages, and returns whether it did."""

@@ -1,8 +1,9 @@
 """FIFO shards: order within groups, group locks, fairness between groups, and the receive attempt id."""
 
 import pytest
+from msgspec.structs import replace
 
-from cqs.cache.interface import Outcome
+from cqs.cache.interface import Refusal, Outcome
 from tests.contract.cache.bench import RETENTION_MS, VISIBILITY_MS, CacheBench, of, tickets
 
 
@@ -224,6 +225,40 @@ class FifoRules:
 
         again = await fifo.take(1, request_id="attempt", replay_ms=300_000)
         assert of(again) == [3]
+
+    @pytest.mark.parametrize("change", ["delete", "extend", "shorten", "take again", "run out", "count", "timeout"])
+    async def test_checked_repeat_that_cannot_be_replayed_is_refused(self, fifo: CacheBench, change: str) -> None:
+        await fifo.put(1, 2, 3)
+        request = fifo.request(count_max=2, request_id="attempt", replay_ms=300_000, is_checked=True)
+        one, _ = (await fifo.cache.take(fifo.shard, request)).received
+        assert (await fifo.cache.take(fifo.shard, request)).is_replay
+
+        if change == "delete":
+            await fifo.remove(1, 2, 3)
+        elif change == "run out":
+            await fifo.run_out()
+        elif change in ("count", "timeout"):
+            request = replace(request, count_max=3) if change == "count" else replace(request, visibility_ms=1_234)
+        else:
+            await fifo.hide(one, 60_000 if change == "extend" else 0)
+        if change == "take again":
+            assert of(await fifo.take(1)) == [1]
+        before = await fifo.numbers()
+
+        taken = await fifo.cache.take(fifo.shard, request)
+
+        assert taken.refusal is (Refusal.UNFIT if change in ("run out", "count", "timeout") else Refusal.CHANGED)
+        assert (taken.received, await fifo.numbers()) == ([], before)
+        assert await fifo.cache.find_ready([fifo.shard], request) == {fifo.shard: True}
+
+    @pytest.mark.parametrize("is_taken_by_another", [False, True])
+    async def test_checked_repeat_of_what_was_given_back_is_new(self, fifo: CacheBench, is_taken_by_another: bool) -> None:
+        await fifo.put(1, 2)
+        await fifo.cache.give_back(fifo.shard, tickets(await fifo.take(1, request_id="attempt")))
+        if is_taken_by_another:
+            await fifo.take(1)
+
+        assert of(await fifo.take(1, request_id="attempt", is_checked=True)) == [2 if is_taken_by_another else 1]
 
     async def test_given_back_attempt_is_a_new_receive(self, fifo: CacheBench) -> None:
         await fifo.put(1)

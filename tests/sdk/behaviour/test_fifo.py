@@ -220,14 +220,26 @@ def test_attempt_is_void_once_a_message_of_it_was_deleted(sqs: Any, url: str) ->
     send_to_group(sqs, url, "g", "1", "2")
     first = receive(sqs, url, 1, ReceiveRequestAttemptId="attempt")
     delete(sqs, url, first[0])
-    assert bodies(receive(sqs, url, 1, ReceiveRequestAttemptId="attempt")) == ["2"]
+    with refused("InvalidParameterValue", "the receive call is not retryable."):
+        receive(sqs, url, 1, ReceiveRequestAttemptId="attempt")
+    assert bodies(receive(sqs, url, 1, ReceiveRequestAttemptId="another")) == ["2"]
 
 
 def test_attempt_is_void_once_a_message_of_it_was_changed(sqs: Any, url: str) -> None:
     send_to_group(sqs, url, "g", "1")
     first = receive(sqs, url, 1, ReceiveRequestAttemptId="attempt")
     hide(sqs, url, first[0], 600)
-    assert receive(sqs, url, 1, ReceiveRequestAttemptId="attempt") == []
+    with refused("InvalidParameterValue", "the receive call is not retryable."):
+        receive(sqs, url, 1, ReceiveRequestAttemptId="attempt")
+
+
+@pytest.mark.parametrize("other", [{"count": 2}, {"count": 1, "VisibilityTimeout": 77}])
+def test_attempt_with_other_parameters_is_refused(sqs: Any, url: str, other: dict[str, int]) -> None:
+    send_to_group(sqs, url, "g", "1", "2")
+    first = receive(sqs, url, 1, ReceiveRequestAttemptId="attempt")
+    with refused("InvalidParameterValue", "receiveRequestDeduplicationId is invalid."):
+        receive(sqs, url, **other, ReceiveRequestAttemptId="attempt")
+    assert receive(sqs, url, 1, ReceiveRequestAttemptId="attempt") == first
 
 
 @pytest.mark.parametrize("attempt", ["x" * 129, "a b"])

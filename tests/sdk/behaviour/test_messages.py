@@ -137,7 +137,7 @@ def test_deleting_again_succeeds(sqs: Any, new_queue: NewQueue) -> None:
     delete(sqs, url, message)
 
 
-@pytest.mark.parametrize("handle", ["garbage", "x" * 60, "ünicode", "a" * 1_000])
+@pytest.mark.parametrize("handle", ["garbage", "x" * 60, "ab+c/d==", "a" * 1_000])
 def test_garbage_handle_is_refused(sqs: Any, new_queue: NewQueue, handle: str) -> None:
     text = f'The input receipt handle "{handle}" is not a valid receipt handle.'
     with refused("ReceiptHandleIsInvalid", text, "ReceiptHandleIsInvalid"):

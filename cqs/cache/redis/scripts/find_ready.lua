@@ -3,8 +3,8 @@
 -- their life is extended, and a waiting request registers its node. An empty standard shard costs two reads.
 -- Keys: the state of each shard, and its meta, due, ears, attempt:ID and the line's.
 -- ARGV: in_flight_max, request id, is_waiting 1|0, the pool's version (0 = no pool). For a retry also the last
--- four of take.lua.
--- Returns {index from 0, would replay 1|0} for each shard found.
+-- four of take.lua, and for a request id that is checked "count_max,visibility_ms".
+-- Returns {index from 0, would replay or refuse 1|0} for each shard found.
 
 local in_flight_max, request, is_waiting, version = tonumber(ARGV[5]), ARGV[6], ARGV[7] == '1', tonumber(ARGV[8])
 
@@ -32,7 +32,7 @@ local function is_empty(s, messages)
 end
 
 local find_held
-if ARGV[9] then
+if ARGV[10] then
   -- include: retry
   find_held = announce(ARGV[12], tonumber(ARGV[10]), ARGV[9])
 end
@@ -44,6 +44,7 @@ for i = 1, #KEYS - 1 do
   local messages = s and call('HLEN', META) - 1 or 0
   local is_replay = messages > 0 and request ~= '' and load_answer(call('GET', BASE .. 'attempt:' .. request), request)
   is_replay = is_replay or (messages > 0 and find_held and #find_held(s) > 0)
+  is_replay = is_replay or (s and request ~= '' and ARGV[9] and find_refusal(request, ARGV[9]))
   if not s or is_replay or not is_empty(s, messages) then
     found[#found + 1] = { i - 1, is_replay and 1 or 0 }
   else

@@ -45,6 +45,36 @@ local function load_answer(kept, request)
   return messages, tonumber(received)
 end
 
+-- Why a client's repeat is refused (changed|unfit), or nil if it is a replay or a new take. `asked` is its
+-- "count_max,visibility_ms". The key "attempt:ID terms" holds "received_ms asked" and the receive count of each message.
+-- Older servers keep answers without it, and those are never refused.
+local function find_refusal(request, asked)
+  local kept, terms = call('GET', BASE .. 'attempt:' .. request), call('GET', BASE .. 'attempt:' .. request .. ' terms')
+  if not (kept and terms) then
+    return nil
+  end
+  local received, ends, tickets = string.match(kept, '^(%d+) (%d+) (.*)$', #request + 2)
+  local next_term = string.gmatch(terms, '%S+')
+  if next_term() ~= received or now >= tonumber(ends) then
+    return nil
+  end
+  local is_changed, is_unfit = false, next_term() ~= asked
+  local messages, numbers = load_tickets(tickets)
+  for i, m in ipairs(messages) do
+    local count = tonumber(next_term() or '') or math.huge
+    if not m or m.count > count then
+      is_changed = true
+    elseif m.count < count or m.number ~= numbers[i] then
+      return nil -- It was given back.
+    elseif m.mark == 1 then
+      is_changed = true
+    elseif m.ends <= now then
+      is_unfit = true
+    end
+  end
+  return is_changed and 'changed' or is_unfit and 'unfit' or nil
+end
+
 local function turn_replays(s, begun)
   if now - begun >= REPLAYS_TURN_MS then
     call('UNLINK', BASE .. 'replayed')

@@ -6,16 +6,17 @@
 -- ARGV: count_max, visibility_ms, retention_ms, receive_count_max (0 = no limit), in_flight_max, request id, replay_ms,
 -- slot, is_waiting 1|0, the pool's version (0 = no pool). With a rate or a back-off, the version is followed in its word
 -- by " interval_us paced_us " and the back-off if any. For calls of SDKs (attempts.lua) also: the most bytes to
--- remember, their attempt, how many messages each gets, and the key of each ('' = none).
+-- remember, their attempt, how many messages each gets, and the key of each ('' = none). For a client's request id that
+-- is checked, one word instead.
 -- An answer is kept as "request_id received_ms ends_ms" + tickets of 16 bytes of address and 16 digits of receive
 -- number. A request id with a slot is a node's own, and unique only until the slot is reused; one without a slot is a
 -- client's, and its answer has a key of its own.
 -- A take that waits and finds nothing registers its node for notifications in the same step, so no message can slip
 -- between the look and the registration.
 -- Returns received_ms, and address, meta, lease and body of each received message. If anything is unusual, one more
--- element follows: {residency (o = the shard's settings are outdated), is_over_limit, is_unfinished, dead (as the
--- received), expired addresses, revealed, is_low, is_replay, superseded addresses, the receive numbers that a retry has
--- replaced, wait_ms (-1 = none)}. Unfinished: too many stale items, or ended leases, were in front.
+-- element follows: {residency (o = the shard's settings are outdated; or a refusal), is_over_limit, is_unfinished, dead
+-- (as the received), expired addresses, revealed, is_low, is_replay, superseded addresses, the receive numbers that a
+-- retry has replaced, wait_ms (-1 = none)}. Unfinished: too many stale items, or ended leases, were in front.
 
 local core = call('HGET', KEYS[1], 'core')
 local function try_fast_path()
@@ -89,6 +90,15 @@ local function repeated()
   return load_answer(kept, request)
 end
 
+local function keep_for_client(key, value)
+  if IS_SWEPT then
+    call('SET', key, value)
+    expire(key, replay)
+  else
+    call('SET', key, value, 'PX', replay)
+  end
+end
+
 local function keep_answer(received)
   local words = { request .. ' ' .. now .. ' ' .. now + replay .. ' ' }
   for _, m in ipairs(received) do
@@ -99,11 +109,13 @@ local function keep_answer(received)
     -- include: keep_attempts
   end
   local answer = table.concat(words)
-  if slot == '' and IS_SWEPT then
-    call('SET', BASE .. 'attempt:' .. request, answer)
-    expire(BASE .. 'attempt:' .. request, replay)
-  elseif slot == '' then
-    call('SET', BASE .. 'attempt:' .. request, answer, 'PX', replay)
+  if slot == '' then
+    local terms = { now, ARGV[5] .. ',' .. ARGV[6] }
+    for i, m in ipairs(received) do
+      terms[i + 2] = m.count
+    end
+    keep_for_client(BASE .. 'attempt:' .. request, answer)
+    keep_for_client(BASE .. 'attempt:' .. request .. ' terms', table.concat(terms, ' '))
   else
     turn_replays(s, replays_begun)
     call('HSET', BASE .. 'replays', slot, answer)
@@ -145,6 +157,11 @@ local function is_backed_off(m, ended)
   return back_off(s, line, m, ended, backoff)
 end
 
+local refusal = slot == '' and ARGV[15] and s.is_ready and find_refusal(request, ARGV[5] .. ',' .. ARGV[6])
+if refusal then
+  close(s)
+  return { now, { refusal, 0, 0, {}, {}, 0, 0, 0, {}, {}, -1 } }
+end
 local again, received_ms = repeated()
 if again then
   for _, m in ipairs(again) do
