@@ -19,7 +19,14 @@ from time import perf_counter_ns
 
 from cqs.cache.interface import Outcome, Ticket
 from cqs.coherence.paths.shard_router import call_by_shard
-from cqs.errors import CqsError, MissingParameter, QueueDoesNotExist, ReceiptHandleExpired, ReceiptHandleIsInvalid, SqsError
+from cqs.errors import (
+    CqsError,
+    MissingParameter,
+    QueueDoesNotExist,
+    ReceiptHandleExpired,
+    ReceiptHandleIsInvalid,
+    SqsError,
+)
 from cqs.model.queue import Queue
 from cqs.model.receipt import BASE64, POPPED, Receipt
 from cqs.service.engine import Engine

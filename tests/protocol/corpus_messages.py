@@ -220,13 +220,21 @@ HANDLES = [
             404,
         )
         for text, handles in {
-            "is not a valid receipt handle.": ("garbage", "a" * 60, "<flipped>", "x<handle>", "<foreign>", "h" * MIB),
+            "is not a valid receipt handle.": ("garbage", "a" * 60, "<flipped>", "x<handle>", "h" * MIB),
+            "is not valid for this queue.": ("<foreign>",),
             "The input receipt handle is invalid.": ("\U0001f600", "a-b", "<handle>,x"),
         }.items()
         for handle in handles
     ),
     Meaning("delete with no handle", "DeleteMessage", {"QueueUrl": STANDARD, "ReceiptHandle": ""}, "MissingParameter"),
-    Meaning("handle at another queue", "DeleteMessage", {"QueueUrl": FIFO, "ReceiptHandle": "<handle>"}, BAD_HANDLE, "is not valid for this queue.", 404),
+    Meaning(
+        "handle at another queue",
+        "DeleteMessage",
+        {"QueueUrl": FIFO, "ReceiptHandle": "<handle>"},
+        BAD_HANDLE,
+        "is not valid for this queue.",
+        404,
+    ),
     Meaning(
         "change with garbage",
         "ChangeMessageVisibility",

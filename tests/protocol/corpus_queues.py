@@ -63,7 +63,7 @@ CASES = [
         Meaning(f"url {url[:40]}", "ReceiveMessage", {"QueueUrl": url}, NO_QUEUE)
         for url in (
             "nope",
-            "000000000000/orders",
+            "000000000000/nope",
             "order s",
             "n" * 81,
             "",

@@ -54,7 +54,8 @@ async def test_a_mistaken_url_gets_the_usual_error_and_a_hint(url, hint):
     with capture_logs() as lines:
         reply = await world.json("SendMessage", QueueUrl=url, MessageBody="x")
 
-    assert text_of(reply.body) == "The specified queue does not exist."
+    wrong = f"The address {url} is not valid for this endpoint."
+    assert text_of(reply.body) == (wrong if url.startswith("arn:") else "The specified queue does not exist.")
     assert hint in hint_of(reply) == lines[0]["hint"]
     assert "hunter2" not in str(lines)
 

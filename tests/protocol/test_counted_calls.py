@@ -37,7 +37,8 @@ async def test_a_call_that_can_not_be_read_counts_among_those_of_the_action_that
     failed = {name: count for name, count in told.items() if name.startswith("cqs_requests_total") and count}
     assert failed == {
         'cqs_requests_total{action="SendMessage",code="MalformedInput"}': 1,
-        'cqs_requests_total{action="SendMessage",code="MissingParameter"}': 2,
+        'cqs_requests_total{action="SendMessage",code="MissingParameter"}': 1,
+        'cqs_requests_total{action="SendMessage",code="AWS.SimpleQueueService.NonExistentQueue"}': 1,
         'cqs_requests_total{action="DeleteQueue",code="MissingParameter"}': 1,
         'cqs_requests_total{action="none",code="UnknownOperationException"}': 1,
         'cqs_requests_total{action="none",code="InvalidAction"}': 1,

@@ -99,4 +99,4 @@ async def test_other_modes_refuse_them(mode):
     owned = await world.call("alice", "GetQueueUrl", QueueName="own", QueueOwnerAWSAccountId="dev")
     sent = await world.call("alice", "SendMessage", QueueUrl="/dev/own", MessageBody="x")
 
-    assert (published, owned.status, sent.status) == ("InvalidParameter", 400, 400)
+    assert (published, owned.status, sent.status) == ("InvalidParameter", 400, 404)

@@ -22,6 +22,7 @@ ORDERS = QueueName("000000000000", "orders")
         "http://h/000000000000/orders?Action=x#y",
         "//h/000000000000/orders",
         "/000000000000/orders",
+        "000000000000/orders",
         "/000000000000/%6Frders",
         "https://h/sqs/000000000000/orders",
         "/a/b/000000000000/orders/",
@@ -36,7 +37,6 @@ def test_queue_is_found_whatever_host_its_url_names(url: str) -> None:
     [
         "",
         "orders",
-        "000000000000/orders",
         "/orders",
         "/queue/orders",
         "/1/orders",

@@ -20,9 +20,9 @@ from cqs.model.dead_letter_reason import Failure
 from cqs.model.pool import Limits, Selection, TenantLimits, tenant_of
 from cqs.model.queue import Queue
 from cqs.service import message_rules
+from cqs.service.delete import refuse_handle
 from cqs.service.pools import cancel, leases, tenants, zones
 from cqs.service.pools import rules as pool_rules
-from cqs.service.delete import refuse_handle
 from cqs.shapes import pools as shapes
 from cqs.shapes.batches import BatchResultErrorEntry
 from cqs.telemetry.changes.notes import note

@@ -25,7 +25,7 @@ SHARD_KEYS = (
     "ready", "leased", "delayed", "keys", "reserved", "line", "zones", "turns", "windows", "spent", "limits",
 )  # fmt: skip
 """Names of a shard's keys, except two with an expiry of their own: `lock`, and `attempt:<request id>`, which holds the
-answer of a take with a request id."""
+answer of a take with a request id. Its terms are beside it, under the same name with " terms"."""
 VESTING = b"cqs:vesting"
 NUMBER = b"cqs:number"
 LIFE = b"cqs:life"

@@ -16,7 +16,7 @@ from time import perf_counter_ns
 import msgspec
 
 from cqs.cache import pace
-from cqs.cache.interface import Refusal, Received, Taken, TakeRequest
+from cqs.cache.interface import Received, Refusal, Taken, TakeRequest
 from cqs.coherence.paths.dead_letters import DeadLetters
 from cqs.coherence.paths.pop_path import LEASE_MS, PopPath
 from cqs.coherence.paths.read_path import FromStore, ReadPath

@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from cqs.cache.interface import Refusal, Outcome
+from cqs.cache.interface import Outcome, Refusal
 from tests.contract.cache.bench import RETENTION_MS, VISIBILITY_MS, CacheBench, of, tickets
 
 
@@ -230,7 +230,7 @@ class FifoRules:
     async def test_checked_repeat_that_cannot_be_replayed_is_refused(self, fifo: CacheBench, change: str) -> None:
         await fifo.put(1, 2, 3)
         request = fifo.request(count_max=2, request_id="attempt", replay_ms=300_000, is_checked=True)
-        one, _ = (await fifo.cache.take(fifo.shard, request)).received
+        one, two = (await fifo.cache.take(fifo.shard, request)).received
         assert (await fifo.cache.take(fifo.shard, request)).is_replay
 
         if change == "delete":
@@ -242,7 +242,8 @@ class FifoRules:
         else:
             await fifo.hide(one, 60_000 if change == "extend" else 0)
         if change == "take again":
-            assert of(await fifo.take(1)) == [1]
+            await fifo.hide(two, 0)
+            assert len((await fifo.take()).received) == 3
         before = await fifo.numbers()
 
         taken = await fifo.cache.take(fifo.shard, request)
@@ -252,7 +253,9 @@ class FifoRules:
         assert await fifo.cache.find_ready([fifo.shard], request) == {fifo.shard: True}
 
     @pytest.mark.parametrize("is_taken_by_another", [False, True])
-    async def test_checked_repeat_of_what_was_given_back_is_new(self, fifo: CacheBench, is_taken_by_another: bool) -> None:
+    async def test_checked_repeat_of_what_was_given_back_is_new(
+        self, fifo: CacheBench, is_taken_by_another: bool
+    ) -> None:
         await fifo.put(1, 2)
         await fifo.cache.give_back(fifo.shard, tickets(await fifo.take(1, request_id="attempt")))
         if is_taken_by_another:

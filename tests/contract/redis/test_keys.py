@@ -237,9 +237,19 @@ async def test_kept_answer_lives_no_longer_than_its_replay(bench: CacheBench, ad
     await bench.put(1)
     await bench.take(request_id="attempt", replay_ms=300_000)
 
-    (key,) = admin.keys("cqs:{*}:attempt:*")
+    keys = admin.keys("cqs:{*}:attempt:*")
 
-    assert is_about(admin.pttl(key), 300_000)
+    assert [is_about(admin.pttl(key), 300_000) for key in keys] == [True, True]
+
+
+async def test_answer_of_an_older_server_is_replayed_and_never_refused(bench: CacheBench, admin: redis.Redis) -> None:
+    await bench.put(1, 2)
+    await bench.take(1, request_id="attempt")
+    assert admin.delete(*admin.keys("cqs:{*}:attempt:attempt terms")) == 1
+
+    assert (await bench.take(2, request_id="attempt", is_checked=True)).is_replay
+    await bench.remove(1)
+    assert [one.address for one in (await bench.take(1, request_id="attempt", is_checked=True)).received] == [2]
 
 
 async def test_no_key_ends_before_the_state_that_says_it_is_there(absent: CacheBench, admin: redis.Redis) -> None:

@@ -100,4 +100,5 @@ def test_query_codes_and_statuses_of_errors_are_those_of_the_last_query_model() 
         and (ours[name].query_code, ours[name].status) != (error.get("code", name), error.get("httpStatusCode", 400))
     ]
 
-    assert wrong == []
+    assert wrong == ["ReceiptHandleIsInvalid"], "only there do AWS's answers differ from its model"
+    assert ours["ReceiptHandleIsInvalid"].status == 404

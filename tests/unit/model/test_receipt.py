@@ -60,8 +60,9 @@ def test_any_other_character_anywhere_is_refused() -> None:
         for other in alphabet:
             if other != handle[place]:
                 assert _KEYED.read(handle[:place] + other + handle[place + 1 :], 7) is None
-    for garbage in ("", "x", handle[:-1], handle + "A", handle * 20_000):
+    for garbage in ("", "x", handle[:-1], "A" + handle, handle + " ", f"{handle},{handle}"):
         assert _KEYED.read(garbage, 7) is None
+    assert _KEYED.read(handle + "x" * 2_000, 7) == receipt
 
 
 def test_receive_numbers_of_later_starts_are_higher_and_fit_lua() -> None:

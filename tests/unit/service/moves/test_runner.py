@@ -505,3 +505,30 @@ async def test_stopping_runner_finishes_its_step() -> None:
 
     assert (await bench.counts(dead)).in_flight == 0
     assert await bench.bodies(orders) == ["one"]
+
+
+@pytest.mark.parametrize(("hidden_ms", "moved"), [(30_000, 1), (2 * runner.IDLE_HIDDEN_MS, 0)])
+async def test_a_task_that_has_moved_nothing_waits_a_while_for_hidden_messages(hidden_ms: int, moved: int) -> None:
+    bench = await make_bench()
+    _, dead = await one_pair(bench, "one")
+    await bench.receive(dead, visibility_ms=hidden_ms)
+    mover = runner.Mover(bench.engine, await move_tasks.start(bench.engine, dead.arn, "", 0))
+
+    while (wait_ms := await mover.step(may_idle=True)) is not None:
+        bench.clock.advance_ms(wait_ms)
+        await revisibility.step(bench.engine)
+
+    assert (newest(bench, dead).status, newest(bench, dead).moved) == (MoveStatus.COMPLETED, moved)
+
+
+async def test_a_task_with_nothing_to_move_can_be_cancelled_at_first() -> None:
+    bench = await make_bench()
+    _, dead = await one_pair(bench)
+    handle = await move_tasks.start(bench.engine, dead.arn, "", 0)
+    mover = runner.Mover(bench.engine, handle)
+
+    assert await mover.step(may_idle=True)
+    await move_tasks.cancel(bench.engine, handle)
+
+    assert await mover.step(may_idle=True) is None
+    assert newest(bench, dead).status is MoveStatus.CANCELLED

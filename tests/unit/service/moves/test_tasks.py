@@ -87,7 +87,11 @@ async def test_target_must_fit() -> None:
     fifo = await bench.create("a.fifo")
     foreign = await queues.create(bench.engine, QueueName("111111111111", "a"), {}, {})
 
-    for target, text in [(dead.arn, "cannot be the same"), (fifo.arn, "same type"), (foreign.arn, "same account")]:
+    for target, text in [
+        (dead.arn, "cannot be the same"),
+        (fifo.arn, "same queue type"),
+        (foreign.arn, "same account"),
+    ]:
         with pytest.raises(InvalidParameterValue, match=text):
             await move_tasks.start(bench.engine, dead.arn, target, 0)
     for target in ("orders", "arn:aws:sns:us-east-1:000000000000:orders"):
@@ -210,10 +214,10 @@ async def test_ended_task_is_not_cancelled() -> None:
     handle = await move_tasks.start(bench.engine, dead.arn, "", 0)
     await carry_out(bench)
 
-    with pytest.raises(ResourceNotFound) as raised:
+    with pytest.raises(InvalidParameterValue) as raised:
         await move_tasks.cancel(bench.engine, handle)
 
-    assert str(raised.value) == "Task does not exist."
+    assert str(raised.value) == "Only active tasks can be cancelled."
 
 
 def handle_of(**said: str) -> str:
