@@ -12,9 +12,6 @@ from cqs.model.jobs.job_id import is_job_id, remove_job_id
 from cqs.model.message import Attribute
 from cqs.model.queue import Settings
 
-NUMBER = re.compile(r"[+-]?(\d+(\.\d*)?|\.\d+)([eE][+-]?\d{1,4})?", re.ASCII)
-"""Matches the value of a Number attribute. The pattern is unambiguous, so that matching takes linear time: a value has
-up to a million digits."""
 ID_RULE = "can only include alphanumeric and punctuation characters. 1 to 128 in length."
 USER, SYSTEM = "(user)", "system"
 """The two kinds of attributes, as SQS's texts name them."""
