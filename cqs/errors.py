@@ -219,13 +219,6 @@ class ReceiptHandleIsInvalid(SqsError):
 class InvalidMessageContents(SqsError):
     """Raised when a message has characters that XML 1.0 does not allow."""
 
-    def __init__(
-        self,
-        text: str = "Invalid characters found. Valid unicode characters are #x9 | #xA | #xD | "
-        "#x20 to #xD7FF | #xE000 to #xFFFD | #x10000 to #x10FFFF",
-    ) -> None:
-        super().__init__(text)
-
 
 class InvalidAttributeName(SqsError):
     """Raised for a queue attribute that does not exist or can't be set."""

@@ -84,10 +84,10 @@ class RequestShed(HttpError):
 
 
 class RequestEntityTooLarge(HttpError):
-    """Raised when a body exceeds `HttpLimits.body_bytes_max`."""
+    """Raised when a body is too large. AWS names no code for that, and its SDKs report the status instead."""
 
     def __init__(self, size_max: int) -> None:
-        super().__init__(f"The request is larger than {size_max} bytes, which no message of legal size needs.")
+        super().__init__(f"The request is larger than {size_max} bytes.")
 
 
 class RequestHeaderFieldsTooLarge(HttpError):
@@ -216,7 +216,7 @@ TABLE: dict[type[errors.SqsError], WireError] = {
     MethodNotAllowed: _http("MethodNotAllowed", 405),
     RequestTimeout: _http("RequestTimeout", 408),
     RequestShed: _http("ServiceUnavailable", 503)._replace(is_sender=False),
-    RequestEntityTooLarge: _http("RequestEntityTooLarge", 413),
+    RequestEntityTooLarge: _common("RequestEntityTooLargeException", "413", 413),
     UnsupportedContentEncoding: _http("UnsupportedContentEncoding", 415),
     RequestHeaderFieldsTooLarge: _http("RequestHeaderFieldsTooLarge", 431),
     OriginRefused: _DENIED,

@@ -433,7 +433,7 @@ class QueueCache(Protocol):
 
     async def find_ready(self, shards: Sequence[Shard], request: TakeRequest) -> dict[Shard, bool]:
         """Finds those of a queue's shards on which this take would do or report something, or that can't be reached.
-        They are returned in their order, with True for one that would replay or refuse it. On the others, the take would
+        They come in their order, with True for one that would replay or refuse it. On the others, the take would
         come back empty; a waiting request is registered there as it would be. One step for each cache server; takes
         nothing."""
 

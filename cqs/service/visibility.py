@@ -5,7 +5,7 @@ On a standard queue any receipt handle of the message changes its present lease,
 queue only the handle of the current lease may.
 
 The retry of a change to 0 succeeds without effect if its lease is over. Its first attempt may have ended that lease,
-and the next one is another consumer's.
+and the next one is another consumer's. A change to 0 of a purged message succeeds too, as on SQS.
 
 A queue's back-off follows the end of every lease, also a change to 0: most consumers use that to report a failure.
 """

@@ -151,7 +151,7 @@ async def test_too_large_body_is_refused_before_it_is_sent(length: bytes) -> Non
     async with world.listening(HttpLimits(body_bytes_max=1_000, linger_s_max=SHORT_S)) as door:
         answer = await door.exchange(HEAD + length + b"\r\nExpect: 100-continue\r\n\r\n")
 
-    assert (answer.status, answer.code) == (413, "RequestEntityTooLarge")
+    assert (answer.status, answer.code) == (413, "413")
 
 
 async def test_too_large_chunked_body_is_refused_while_it_comes() -> None:
@@ -160,7 +160,7 @@ async def test_too_large_chunked_body_is_refused_while_it_comes() -> None:
         chunk = b"190\r\n" + b" " * 400 + b"\r\n"
         answer = await door.exchange(HEAD + b"Transfer-Encoding: chunked\r\n\r\n" + chunk * 3)
 
-    assert (answer.status, answer.code) == (413, "RequestEntityTooLarge")
+    assert (answer.status, answer.code) == (413, "413")
 
 
 async def test_body_of_exactly_the_bound_is_read() -> None:

@@ -75,7 +75,7 @@ async def serve(groups: list[Group[Queue]]) -> Sequence[Outcome]:
         return [_meet_error(call, queue, request, error) for call in calls]
     deliveries = [one for share in found if type(share) is list for one in share]
     try:
-        messages = _to_messages(first.given, deliveries) if deliveries else []
+        messages = _to_messages(queue, first.given, deliveries) if deliveries else []
     except Exception as error:  # It must not fail the calls that have been resumed.
         return [PARKED if share is None else error for share in found]
     outcomes: list[Outcome] = []
@@ -174,7 +174,7 @@ def _count(call: Call, queue: Queue, *, is_empty: bool) -> None:
     call.engine.consumers.count(queue, call.action, given.max_number_of_messages or 1, wait_ms, took_ms, is_empty)
 
 
-def _to_messages(request: ReceiveMessageRequest, deliveries: Sequence[Delivery]) -> list[Message]:
+def _to_messages(queue: Queue, request: ReceiveMessageRequest, deliveries: Sequence[Delivery]) -> list[Message]:
     """Converts deliveries to their wire form, with the attributes that the request names."""
     is_asked = request.attribute_names or request.message_system_attribute_names
     wanted_system = name_system_attributes(request) if is_asked else None
@@ -189,7 +189,7 @@ def _to_messages(request: ReceiveMessageRequest, deliveries: Sequence[Delivery])
             receipt_handle=delivery.handle,
             md5_of_body=(stored.md5 or digests.raw_of_body(stored.body)).hex(),
             body=stored.body,
-            attributes=_select_system_attributes(delivery, wanted_system) if wanted_system else _NO_ATTRIBUTES,
+            attributes=_select_system_attributes(queue, delivery, wanted_system) if wanted_system else _NO_ATTRIBUTES,
             md5_of_message_attributes=digests.of_attributes(chosen) if chosen else "",
             message_attributes=to_wire(chosen) if chosen else _NO_ATTRIBUTES,
         )
@@ -197,9 +197,12 @@ def _to_messages(request: ReceiveMessageRequest, deliveries: Sequence[Delivery])
     return messages
 
 
-def _select_system_attributes(delivery: Delivery, wanted: frozenset[str]) -> dict[str, str]:
+def _select_system_attributes(queue: Queue, delivery: Delivery, wanted: frozenset[str]) -> dict[str, str]:
     received = delivery.received
     known = system_attributes(delivery.message, received.receive_count, received.first_receive_ms)
+    redrive = queue.settings.redrive
+    if redrive and received.receive_count > redrive.receive_count_max and queue.is_own_dead_letter_queue:
+        known.setdefault("DeadLetterQueueSourceArn", queue.arn)
     return {name: value for name, value in known.items() if name in wanted}
 
 

@@ -74,7 +74,7 @@ class LeaseChanges(Mechanism):
         handle, receipt, timeout_ms = change
         lease_path, address = self.lease_path, receipt.address
         outcome = await lease_path.hide(queue, Ticket(address, receipt.receive_number), until_ms)
-        if outcome is not Outcome.DONE and is_repeat and not timeout_ms:
+        if outcome is not Outcome.DONE and not timeout_ms and (is_repeat or receipt.received_ms < queue.purged_ms):
             return None
         if outcome is Outcome.STALE and queue.settings.is_fifo:
             raise ReceiptHandleExpired(handle)

@@ -42,7 +42,7 @@ BATCH_MAX = 100
 HELD_POLL_MS = 1_000
 """How often a runner looks again for messages that a mover that died has taken."""
 IDLE_MS, IDLE_HIDDEN_MS = 2_000, 60_000
-"""For how long after its start a task that has moved nothing goes on, and for how long if it has met hidden messages."""
+"""For how long after its start a task that has moved nothing goes on: always, and if it has met hidden messages."""
 SAVE_EVERY = 1_000
 """Messages between two saves of the progress if the task has no rate."""
 GRACE_S = 2.0

@@ -125,3 +125,28 @@ async def test_the_source_of_a_move_may_lack_its_region(arn, status):
     reply = await world.call("alice", "ListMessageMoveTasks", SourceArn=arn)
 
     assert (reply.status, reply.body == b"{}") == (status, status == 200)
+
+
+@pytest.mark.parametrize(("timeout_s", "status"), [(0, 200), (5, 400)])
+async def test_a_purged_message_can_be_released_but_not_hidden(timeout_s, status):
+    world = await make_signed_world()
+    await world.call("alice", "SendMessage", QueueUrl=URL, MessageBody="x")
+    handle = members(await world.call("alice", "ReceiveMessage", QueueUrl=URL))["Messages"][0]["ReceiptHandle"]
+    world.bench.clock.advance_ms(1)
+    await world.call("alice", "PurgeQueue", QueueUrl=URL)
+
+    change = {"QueueUrl": URL, "ReceiptHandle": handle, "VisibilityTimeout": timeout_s}
+
+    assert (await world.call("alice", "ChangeMessageVisibility", **change)).status == status
+    assert members(await world.call("alice", "ReceiveMessage", QueueUrl=URL)) == {}
+
+
+async def test_a_queue_that_is_its_own_dead_letter_queue_names_itself_as_the_source():
+    world = await make_signed_world()
+    redrive = json.dumps({"deadLetterTargetArn": DEAD_ARN, "maxReceiveCount": 1})
+    members(await world.call("alice", "SetQueueAttributes", QueueUrl="dead", Attributes={"RedrivePolicy": redrive}))
+    await world.call("alice", "SendMessage", QueueUrl="dead", MessageBody="x")
+
+    for source in (None, DEAD_ARN):
+        reply = await world.call("alice", "ReceiveMessage", QueueUrl="dead", VisibilityTimeout=0, AttributeNames=["All"])
+        assert members(reply)["Messages"][0]["Attributes"].get("DeadLetterQueueSourceArn") == source

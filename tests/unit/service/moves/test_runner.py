@@ -12,7 +12,8 @@ from cqs.model.message import Attribute, Message
 from cqs.model.message_filter import EVERYTHING
 from cqs.model.queue import Queue
 from cqs.model.sharding.shard import shard_of
-from cqs.service import delete, queues
+from cqs.service import delete, queues, revisibility
+from cqs.service.moves import runner
 from cqs.service.moves import tasks as move_tasks
 from cqs.service.moves.failures import BUG, NO_QUEUE, NO_SOURCE, TOO_LONG
 from cqs.service.peek import peek
