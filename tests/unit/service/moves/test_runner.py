@@ -528,7 +528,7 @@ async def test_a_task_with_nothing_to_move_can_be_cancelled_at_first() -> None:
     handle = await move_tasks.start(bench.engine, dead.arn, "", 0)
     mover = runner.Mover(bench.engine, handle)
 
-    assert await mover.step(may_idle=True)
+    assert None not in [await mover.step(may_idle=True) for _ in range(5)]
     await move_tasks.cancel(bench.engine, handle)
 
     assert await mover.step(may_idle=True) is None
