@@ -34,6 +34,7 @@ from typing import Self
 NO_DEDUP_ID = (
     "The queue should either have ContentBasedDeduplication enabled or MessageDeduplicationId provided explicitly"
 )
+QUEUE_DIFFERS = "A queue already exists with the same name and a different value for"
 NO_DEAD_LETTER_QUEUE = "Source queue must be configured as a Dead Letter Queue"
 SUBSCRIPTION_EXISTS = "Subscription already exists with different attributes"
 """These errors share their codes with others, so the commands tell them by their texts."""
@@ -162,10 +163,10 @@ class InvalidAddress(SqsError):
 
 
 class QueueNameExists(SqsError):
-    """Raised when CreateQueue names an existing queue whose attributes differ."""
+    """Raised when CreateQueue names an existing queue whose attribute differs, or without `attribute`, its tags."""
 
-    def __init__(self, attribute: str) -> None:
-        super().__init__(f"A queue already exists with the same name and a different value for attribute {attribute}")
+    def __init__(self, attribute: str = "") -> None:
+        super().__init__(f"{QUEUE_DIFFERS} attribute {attribute}" if attribute else f"{QUEUE_DIFFERS} tags ")
 
 
 class QueueDeletedRecently(SqsError):

@@ -7,7 +7,9 @@
 together and fit the queue's type and other queues. On the wire all values are strings, including numbers and booleans.
 """
 
-from collections.abc import Callable, Iterable, Mapping
+import math
+from collections.abc import Callable, Collection, Iterable, Mapping
+from functools import partial, reduce
 
 from cqs.auth.policy import parser
 from cqs.cache.interface import Counts
@@ -16,6 +18,8 @@ from cqs.model.options.table import ATTRIBUTES, QueueAttribute
 from cqs.model.queue import Queue, Settings
 
 _ALL = "All"
+_LOAD, _SORTED_MAX = 0.75, 100
+_PLACES = {"DeduplicationScope": -2, "FifoThroughputLimit": -1, "ContentBasedDeduplication": 1}
 FACTS: Mapping[str, Callable[[Queue], str]] = {
     "CreatedTimestamp": lambda queue: str(queue.created_ms // 1000),
     "LastModifiedTimestamp": lambda queue: str(queue.modified_ms // 1000),
@@ -41,6 +45,23 @@ def parse_changes(attributes: Mapping[str, str]) -> dict[str, object]:
         if name == "Policy" and text:
             parser.read(text)
     return changes
+
+
+def sort_for_checking(names: Collection[str], *, is_fifo: bool, is_new: bool) -> list[str]:
+    """Returns the names of a call's attributes in the order in which SQS checks them, and so finds the first bad one.
+    Apart from a few fixed places, it is the order of a Java HashMap, which SQS copies for a FIFO queue."""
+    ordered = list(names)
+    if len(ordered) > _SORTED_MAX:
+        return ordered
+    for room in (math.ceil(len(names) / _LOAD), int(len(names) / _LOAD + 1))[: 1 + is_fifo]:
+        ordered.sort(key=partial(_find_bucket, room))
+    return sorted(ordered, key=lambda name: 2 if is_new and name == "Policy" else _PLACES.get(name, 0))
+
+
+def _find_bucket(room: int, name: str) -> int:
+    """Returns the bucket of a key in a Java HashMap with at least `room` buckets."""
+    code = reduce(lambda code, letter: (31 * code + ord(letter)) & 0xFFFF_FFFF, name[:100], 0)
+    return (code ^ code >> 16) % (1 << (room - 1).bit_length())
 
 
 def expand_names(asked: Iterable[str]) -> frozenset[str]:

@@ -94,11 +94,14 @@ class Registry:
         return None if key is None else self.get(key)
 
     def dead_letter_queue(self, queue: Queue) -> Queue | None:
-        """Returns the queue's dead-letter queue. Returns None if it has none configured, that does not exist, or it is
-        the queue itself, whose messages then stay where they are."""
+        """Returns the queue's dead-letter queue. Returns None if it has none configured, that does not exist, is the
+        queue itself, or no longer admits it. Its messages then stay where they are."""
         redrive = queue.settings.redrive
         target = None if redrive is None else self.of_arn(redrive.target_arn)
-        return None if target is None or target.uid == queue.uid else target
+        if target is None or target.uid == queue.uid:
+            return None
+        allow = target.settings.redrive_allow
+        return target if allow is None or allow.admits(queue.key) else None
 
     def get_receives_max(self, queue: Queue) -> int:
         """Returns after how many receives a message goes to the dead-letter queue; 0 means never."""

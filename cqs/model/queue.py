@@ -75,6 +75,11 @@ class RedriveAllow(msgspec.Struct, frozen=True):
     permission: RedrivePermission
     source_arns: tuple[str, ...] = ()
 
+    def admits(self, source: QueueName) -> bool:
+        if self.permission is RedrivePermission.BY_QUEUE:
+            return source in map(name_of_arn, self.source_arns)
+        return self.permission is RedrivePermission.ALLOW_ALL
+
 
 class Settings(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     """Holds the attributes that a user can set. Defaults are SQS's. Times in ms, sizes in bytes."""

@@ -4,8 +4,8 @@
       {"Sid": <label>, "Effect": "Allow", "Principal": {"AWS": "arn:aws:iam::<account>:root"},
        "Action": "SQS:<name>", "Resource": "<queue ARN>"}]}
 
-Several accounts or actions are written as a list instead of a string. A policy set by SetQueueAttributes is kept and
-extended. Whether the policy allows a call is not decided here.
+Several accounts or actions are written as a list instead of a string. A policy set by SetQueueAttributes keeps its
+statements. Whether the policy allows a call is not decided here.
 """
 
 import re
@@ -49,7 +49,11 @@ async def add(engine: Engine, queue: Queue, label: str, accounts: Sequence[str],
         statements = _statements_of(policy)
         if any(_label_of(one) == label for one in statements):
             raise InvalidParameterValue.of(label, "Label", "Already exists.")
-        changed = _with_statements(current, policy, [*statements, statement])
+        _check_count(len(statements) + 1, "Statements", limits.POLICY_STATEMENTS_MAX)
+        header: dict[str, object] = {"Version": POLICY_VERSION, "Id": ""} | policy
+        if "${" not in current.settings.policy:  # The older version has no variables, so a Deny would cease to apply.
+            header["Version"] = POLICY_VERSION
+        changed = _with_statements(current, header, [*statements, statement])
         parser.read(changed.settings.policy)
         return changed
 
@@ -67,7 +71,7 @@ async def remove(engine: Engine, queue: Queue, label: str) -> None:
         statements = _statements_of(policy)
         kept = [one for one in statements if _label_of(one) != label]
         if len(kept) == len(statements):
-            raise InvalidParameterValue.of(label, "Label", "can't find label.")
+            raise InvalidParameterValue.of(label, "Label", "can't find label on existing policy.")
         return _with_statements(current, policy, kept)
 
     await edit(engine, queue, change)
@@ -104,23 +108,25 @@ def add_topic_statement(text: str, queue_arn: str, topic_arn: str) -> str:
 def _check_label(label: str) -> None:
     if not label:
         raise MissingParameter.named("Label")
-    if not limits.PERMISSION_LABEL.fullmatch(label):
-        raise InvalidParameterValue.of(
-            label, "Label", "Can only include alphanumeric characters, hyphens, or underscores. 1 to 80 in length."
-        )
+    if limits.BAD_CHARACTER.search(label):
+        raise InvalidParameterValue("One or more parameters are invalid. Reason: Invalid characters in the label.")
+
+
+def _check_count(count: int, what: str, count_max: int) -> None:
+    if count > count_max:
+        raise OverLimit(f"{count} {what} were found, maximum allowed is {count_max}. ")
 
 
 def _check_actions(actions: Sequence[str]) -> None:
     if not actions:
         raise MissingParameter.named("Actions")
-    if len(actions) > limits.PERMISSION_ACTIONS_MAX:
-        raise OverLimit(f"{len(actions)} Actions were found, maximum allowed is {limits.PERMISSION_ACTIONS_MAX}.")
+    _check_count(len(actions), "Actions", limits.PERMISSION_ACTIONS_MAX)
     for action in actions:
         if action in _OWNER_ONLY:
             reason = "Only the queue owner is allowed to invoke this action."
             raise InvalidParameterValue.of(f"SQS:{action}", "ActionName", reason)
         if action not in GRANTABLE:
-            reason = "Please refer to the appropriate WSDL for a list of valid actions. "
+            reason = "Please refer to the appropriate WSDL for a list of valid actions."
             raise InvalidParameterValue.of(f"SQS:{action}", "ActionName", reason)
 
 

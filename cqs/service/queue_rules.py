@@ -6,23 +6,26 @@ from collections.abc import Mapping
 from cqs.coherence.registry import Registry
 from cqs.errors import InvalidAttributeName, InvalidAttributeValue, InvalidParameterValue
 from cqs.model import limits
+from cqs.model.options.redrive import write_redrive
 from cqs.model.options.table import ATTRIBUTES, FIFO_SWITCHES
-from cqs.model.queue import (
-    DedupScope,
-    Queue,
-    QueueName,
-    Redrive,
-    RedrivePermission,
-    Settings,
-    ThroughputLimit,
-    name_of_arn,
-)
+from cqs.model.queue import DedupScope, QueueName, Redrive, Settings, ThroughputLimit, name_of_arn
 
 FIFO_SUFFIX = ".fifo"
 
 
+class UnfitDeadLetterQueue(InvalidParameterValue):
+    """Raised when a redrive policy names a queue that can't be used. With its `reason`, the API quotes the policy as
+    the caller wrote it."""
+
+    def __init__(self, policy: str, reason: str) -> None:
+        super().__init__(InvalidParameterValue.of(policy, "RedrivePolicy", reason).text)
+        self.reason = reason
+
+
 def check_name(name: str, *, is_fifo: bool) -> None:
     """Checks a queue's name, which must end with `.fifo` exactly if the queue is FIFO. Raises InvalidParameterValue."""
+    if not name:
+        raise InvalidParameterValue("Queue name cannot be empty")
     if is_fifo and not (limits.QUEUE_NAME.fullmatch(name) and name.endswith(FIFO_SUFFIX)):
         raise InvalidParameterValue(
             "The name of a FIFO queue can only include alphanumeric characters, hyphens, or underscores, must end with "
@@ -56,9 +59,9 @@ def check_throughput(settings: Settings) -> None:
 
 
 def check_redrive(registry: Registry, source: QueueName, region: str | None, settings: Settings) -> None:
-    """Checks a queue's redrive policy. Raises InvalidParameterValue unless the dead-letter queue is the queue itself,
-    or exists, is of the same account, region and type, and allows this queue to use it. If `region` is None, any region
-    passes."""
+    """Checks a queue's redrive policy. Raises InvalidParameterValue unless the dead-letter queue, which may be the
+    queue itself, exists, is of the same account, region and type, and admits this queue. If `region` is None, any
+    region passes."""
     redrive = settings.redrive
     if redrive is None:
         return
@@ -69,26 +72,24 @@ def check_redrive(registry: Registry, source: QueueName, region: str | None, set
         raise _bad_redrive(redrive, "Dead-letter target owner should be same as the source.")
     if region is not None and redrive.target_arn.split(":")[3] != region:
         raise _bad_redrive(redrive, "Dead-letter target must be in same region as the source.")
-    if key == source:
-        return
-    target = registry.get(key)
-    if target is None:
-        raise _bad_redrive(redrive, "Dead letter target does not exist.")
-    if region is not None and target.arn != redrive.target_arn:
-        raise _bad_redrive(redrive, "Invalid value for deadLetterTargetArn.")
-    if target.settings.is_fifo != settings.is_fifo:
-        raise _bad_redrive(redrive, "Dead-letter queue must be same type of queue as the source.")
-    if not _allows(target, source):
-        raise _bad_redrive(redrive, "The dead-letter target's RedriveAllowPolicy does not allow this queue.")
+    allow = settings.redrive_allow
+    if key != source:
+        target = registry.get(key)
+        if target is None:
+            raise _bad_redrive(redrive, "Dead letter target does not exist.")
+        if region is not None and target.arn != redrive.target_arn:
+            raise _bad_redrive(redrive, "Invalid value for deadLetterTargetArn.")
+        if target.settings.is_fifo != settings.is_fifo:
+            raise _bad_redrive(redrive, "Dead-letter queue must be same type of queue as the source..")
+        allow = target.settings.redrive_allow
+    if allow is not None and not allow.admits(source):
+        raise InvalidParameterValue.of(
+            f"RedrivePolicy(maxReceiveCount={redrive.receive_count_max}, deadLetterTargetArn={redrive.target_arn})",
+            "RedrivePolicy",
+            "The value for the dead-letter queue's RedriveAllowPolicy attribute prevents you from completing this "
+            "request.",
+        )
 
 
-def _allows(target: Queue, source: QueueName) -> bool:
-    allow = target.settings.redrive_allow
-    if allow is None or allow.permission is RedrivePermission.ALLOW_ALL:
-        return True
-    return allow.permission is RedrivePermission.BY_QUEUE and source in map(name_of_arn, allow.source_arns)
-
-
-def _bad_redrive(redrive: Redrive, reason: str) -> InvalidParameterValue:
-    value = f'{{"deadLetterTargetArn":"{redrive.target_arn}","maxReceiveCount":"{redrive.receive_count_max}"}}'
-    return InvalidParameterValue.of(value, "RedrivePolicy", reason)
+def _bad_redrive(redrive: Redrive, reason: str) -> UnfitDeadLetterQueue:
+    return UnfitDeadLetterQueue(write_redrive(redrive), reason)

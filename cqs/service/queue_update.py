@@ -75,12 +75,16 @@ async def edit(engine: Engine, queue: Queue, change: Callable[[Queue], Queue]) -
             await pool_update.apply(engine, current, saved)
             if is_flow_new := (current.paused_until_ms, current.flow) != (saved.paused_until_ms, saved.flow):
                 engine.waiters.wake_all(saved.uid)
-            is_encryption_new = current.settings.asks_for_encryption != saved.settings.asks_for_encryption
-            if peers and (is_flow_new or is_encryption_new or current.is_single_delivery != saved.is_single_delivery):
+            if peers and (is_flow_new or _list_urgent(current) != _list_urgent(saved)):
                 await peers.wait_until_synced()
             return saved
         current = await engine.store.find(queue.key)
     raise ServiceUnavailable
+
+
+def _list_urgent(queue: Queue) -> tuple[object, ...]:
+    """Returns the settings that every node must obey once their change is answered."""
+    return queue.settings.asks_for_encryption, queue.is_single_delivery, queue.settings.redrive_allow
 
 
 async def derive(engine: Engine, before: Queue | None, after: Queue, *, is_merge: bool = False) -> Queue:

@@ -35,11 +35,11 @@ tearing down many queues is quick:
 """
 
 import asyncio
-import binascii
 from base64 import urlsafe_b64decode, urlsafe_b64encode
 
 import msgspec
 
+from cqs.auth.policy.normal_form import is_equivalent
 from cqs.coherence.queues.cluster_registry import SYNC_MS
 from cqs.errors import (
     CqsError,
@@ -68,19 +68,26 @@ GENERATION_MAX = (1 << GENERATION_BITS) - 1
 
 
 async def create(
-    engine: Engine, key: QueueName, changes: dict[str, object], tags: dict[str, str], client_region: str = ""
+    engine: Engine,
+    key: QueueName,
+    changes: dict[str, object],
+    tags: dict[str, str],
+    client_region: str = "",
+    *,
+    are_tags_compared: bool = False,
 ) -> Queue:
-    """Returns the new queue, or the existing one of that name if all the given attributes equal its own; tags are not
-    compared. `client_region` goes into a new queue's ARN unless the server has a fixed region. Raises QueueNameExists,
-    QueueDeletedRecently, what `queue_rules` and `check_new_tags` raise, StoreUnavailable, OutcomeUnknown."""
+    """Returns the new queue, or the existing one of that name if it has all the given attributes and, if they are
+    compared, tags. `client_region` goes into a new queue's ARN unless the server has a fixed region. Raises
+    QueueNameExists, QueueDeletedRecently, what `queue_rules` and `check_new_tags` raise, StoreUnavailable,
+    OutcomeUnknown."""
     is_fifo = changes.get("is_fifo") is True
     queue_rules.check_name(key.name, is_fifo=is_fifo)
     queue_rules.check_type(changes, is_fifo=is_fifo)
     check_new_tags(engine, key.name, tags)
-    implied = with_encryption(changes)
+    implied, compared = with_encryption(changes), tags if are_tags_compared else {}
     existing = await engine.coherence.registry_sync.read_current(key)
     if existing is not None:
-        return await _adopt(engine, existing, changes)
+        return await _adopt(engine, existing, changes, compared)
     check_effect(engine, key.name, {}, tags)
     settings = msgspec.structs.replace(Settings(), **implied)
     queue_rules.check_throughput(settings)
@@ -98,7 +105,7 @@ async def create(
         if created.archive_key and await peers.has_peers():
             await peers.wait_until_synced()  # Or another node could still delete the archive.
     log_unused_tags(engine, created, tags)
-    return created if created.uid == queue.uid else await _adopt(engine, created, changes)
+    return created if created.uid == queue.uid else await _adopt(engine, created, changes, compared)
 
 
 async def check_dead_letter_queue(engine: Engine, key: QueueName, region: str, settings: Settings) -> None:
@@ -195,8 +202,9 @@ async def purge(engine: Engine, queue: Queue) -> None:
 def page(engine: Engine, account: str, prefix: str, token: str, limit: int | None) -> tuple[list[Queue], str]:
     """Returns the queues whose names start with `prefix`, in order, and the token of the next page, "" if there is
     none. Without a limit: at most 1,000, and no token (SQS). Raises InvalidParameterValue for an invalid token."""
-    found = engine.registry.page(account, prefix, read_page_token(token), (limit or limits.LIST_RESULTS_MAX) + 1)
-    return _to_page(found, limit)
+    after = read_page_token(token, prefix)
+    found = engine.registry.page(account, prefix, after, (limit or limits.LIST_RESULTS_MAX) + 1)
+    return _to_page(found, limit, prefix)
 
 
 def dead_letter_sources(engine: Engine, queue: Queue, token: str, limit: int | None) -> tuple[list[Queue], str]:
@@ -205,34 +213,37 @@ def dead_letter_sources(engine: Engine, queue: Queue, token: str, limit: int | N
     return _to_page(found, limit)
 
 
-def write_page_token(name: str) -> str:
-    """Returns the NextToken of a listing: the last name shown. So queues created or deleted between two pages make no
-    other queue appear twice or be skipped."""
-    return urlsafe_b64encode(name.encode()).decode()
+def write_page_token(name: str, prefix: str = "") -> str:
+    """Returns the NextToken of a listing: how much of the last name shown is the prefix, and that name. So queues
+    created or deleted between two pages make no other queue appear twice or be skipped."""
+    return urlsafe_b64encode(f"{len(prefix)}/{name}".encode()).decode()
 
 
-def read_page_token(token: str) -> str:
-    """Returns the name that was given to `write_page_token`, "" for ""; raises InvalidParameterValue for any other
-    text."""
+def read_page_token(token: str, prefix: str = "") -> str:
+    """Returns the name that was given to `write_page_token` with this prefix, "" for ""; raises InvalidParameterValue
+    for any other text."""
     if not token:
         return ""
     try:
-        name = urlsafe_b64decode(token.encode()).decode()
-    except (binascii.Error, ValueError) as error:
-        raise _invalid_token(token) from error
-    if not limits.QUEUE_NAME.fullmatch(name) or write_page_token(name) != token:
-        raise _invalid_token(token)
+        length, _, name = urlsafe_b64decode(token.encode()).decode().partition("/")
+        its_prefix = name[: int(length)]
+    except ValueError:
+        name = its_prefix = ""
+    if not limits.QUEUE_NAME.fullmatch(name) or write_page_token(name, its_prefix) != token:
+        hint = "It must be the NextToken of an earlier response, unchanged."
+        raise InvalidParameterValue("Invalid or expired next token.").hinted(hint)
+    if its_prefix != prefix:
+        raise InvalidParameterValue(
+            "Invalid NextToken value. If you are passing in NextToken, you must not change the other request "
+            "parameters."
+        )
     return name
 
 
-def _invalid_token(token: str) -> InvalidParameterValue:
-    return InvalidParameterValue.of(token, "NextToken", "Must be the NextToken of an earlier response, unchanged.")
-
-
-def _to_page(found: list[Queue], limit: int | None) -> tuple[list[Queue], str]:
+def _to_page(found: list[Queue], limit: int | None, prefix: str = "") -> tuple[list[Queue], str]:
     shown = found[: limit or limits.LIST_RESULTS_MAX]
     is_more = limit is not None and len(found) > limit
-    return shown, write_page_token(shown[-1].name) if is_more else ""
+    return shown, write_page_token(shown[-1].name, prefix) if is_more else ""
 
 
 async def _load_dead_letter_queue(engine: Engine, settings: Settings) -> None:
@@ -299,23 +310,18 @@ async def _is_subscribed(engine: Engine, queue: Queue) -> bool:
     return any(name_of_arn(arn) == queue.key for one in subscriptions for arn in (one.endpoint, one.dead_letter_arn))
 
 
-async def _adopt(engine: Engine, existing: Queue, changes: dict[str, object]) -> Queue:
-    """Returns the existing queue for a create of its name. Raises QueueNameExists if an attribute differs. A create
-    that asks for SQS's default encryption succeeds on AWS, so here it turns the encryption on."""
+async def _adopt(engine: Engine, existing: Queue, changes: dict[str, object], tags: dict[str, str]) -> Queue:
+    """Returns the existing queue for a create of its name. Raises QueueNameExists if an attribute or a tag differs. A
+    create that asks for SQS's default encryption succeeds on AWS, so here it turns the encryption on."""
     is_asking = bool(changes.get("is_sse_managed")) and existing.settings.is_sse_managed
     settings = existing.settings if is_asking else report_settings(engine.tuning, existing.settings)
     for field, value in changes.items():
         present = getattr(settings, field)
-        if present != value and not (field == "policy" and _is_same_json(present, str(value))):
+        if present != value and not (field == "policy" and is_equivalent(present, str(value))):
             raise QueueNameExists(BY_FIELD[field].name)
+    if other := [key for key, value in tags.items() if existing.tags.get(key) != value]:
+        raise QueueNameExists().hinted(f"The tag {other[0]} differs. TagQueue changes the tags of an existing queue.")
     return await change_settings(engine, existing, {"is_sse_managed": True}) if is_asking else existing
-
-
-def _is_same_json(one: str, other: str) -> bool:
-    try:
-        return bool(msgspec.json.decode(one) == msgspec.json.decode(other))
-    except ValueError:
-        return False
 
 
 async def _check_wait(engine: Engine, key: QueueName) -> None:

@@ -25,14 +25,23 @@ def check_tags(queue_name: str, tags: Mapping[str, str]) -> None:
         hint = f"It would have {len(tags)}, and can have at most {limits.TAGS_MAX}."
         raise InvalidParameterValue(f"Too many tags added for queue {queue_name}.").hinted(hint)
     for key, value in tags.items():
-        if not 1 <= len(key) <= limits.TAG_KEY_MAX:
-            raise _invalid(key, "TagKey", f"A tag key has 1 to {limits.TAG_KEY_MAX} characters.")
+        _check_key_length(key)
+        if key.startswith(RESERVED_PREFIX):
+            hint = f"The prefix {RESERVED_PREFIX} of {key} is reserved."
+            raise InvalidParameterValue("Caller is an end user and not allowed to mutate system tags").hinted(hint)
         if key.lower().startswith(RESERVED_PREFIX):
-            raise _invalid(key, "TagKey", f"The prefix {RESERVED_PREFIX} is reserved.")
+            text = f'Invalid System Tag: {key} must be prefixed with "{RESERVED_PREFIX}" in lowercase.'
+            raise InvalidParameterValue(text).hinted("That prefix is reserved, in any case.")
         if len(value) > limits.TAG_VALUE_MAX:
-            raise _invalid(value, "TagValue", f"A tag value has at most {limits.TAG_VALUE_MAX} characters.")
+            text = f"Tag values must be between 0 and {limits.TAG_VALUE_MAX} characters in length."
+            raise InvalidParameterValue(text).hinted(f"That of {key} has {len(value)}.")
         if limits.BAD_CHARACTER.search(key) or limits.BAD_CHARACTER.search(value):
             raise InvalidParameterValue("One or more parameters are invalid. Reason: Invalid characters in a tag.")
+
+
+def _check_key_length(key: str) -> None:
+    if not 1 <= len(key) <= limits.TAG_KEY_MAX:
+        raise InvalidParameterValue(f"Tag keys must be between 1 and {limits.TAG_KEY_MAX} characters in length.")
 
 
 def check_new_tags(engine: Engine, queue_name: str, tags: Mapping[str, str]) -> None:
@@ -83,9 +92,10 @@ async def tag(engine: Engine, queue: Queue, tags: dict[str, str]) -> None:
 
 
 async def untag(engine: Engine, queue: Queue, keys: Sequence[str]) -> None:
-    """Removes the tags with these keys; unknown keys are ignored. Raises QueueDoesNotExist, StoreUnavailable,
-    OutcomeUnknown."""
-
+    """Removes the tags with these keys; unknown keys are ignored. Raises InvalidParameterValue for a key of an
+    impossible length, QueueDoesNotExist, StoreUnavailable, OutcomeUnknown."""
+    for key in keys:
+        _check_key_length(key)
     gone = frozenset(keys)
 
     def change(current: Queue) -> Queue:

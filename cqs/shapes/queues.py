@@ -19,7 +19,7 @@ class CreateQueueRequest(Shape, frozen=True, kw_only=True, gc=False):
 
     QUERY_NAMES: ClassVar[Mapping[str, str]] = {"Attributes": "Attribute", "tags": "Tag"}
 
-    queue_name: str
+    queue_name: str | None = None
     attributes: dict[str, AttributeValue] | None = None
     tags: dict[str, str] | None = msgspec.field(default=None, name="tags")
 

@@ -213,10 +213,10 @@ async def _list_own_queues(context: Context, request: ListQueuesExtendedRequest)
     if not request.containing_messages_only:
         return await queues.list_queues(context, request)
     limit = parameters.page_limit(request.max_results)
-    after = read_page_token(request.next_token or "")
     prefix = request.queue_name_prefix or ""
+    after = read_page_token(request.next_token or "", prefix)
     found, is_more = await peek.with_messages(context.engine, context.caller.account, prefix, after, limit)
-    token = write_page_token(found[-1].name) if is_more else ""
+    token = write_page_token(found[-1].name, prefix) if is_more else ""
     return ListQueuesResult(queue_urls=[context.queue_url(queue) for queue in found], next_token=token)
 
 

@@ -1,23 +1,31 @@
 """Serves CreateQueue, GetQueueUrl, ListQueues, ListDeadLetterSourceQueues, GetQueueAttributes, SetQueueAttributes,
 PurgeQueue, DeleteQueue."""
 
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+
 import structlog
 
 from cqs.api import attributes, peer_names
 from cqs.api.actions import parameters
 from cqs.api.context import Context
+from cqs.api.request import is_from_command
 from cqs.auth.authorize import check_not_denied
+from cqs.auth.policy import parser
+from cqs.auth.policy.normal_form import normalize
 from cqs.auth.restrictions import authorize_policy
 from cqs.cache.interface import Counts
-from cqs.errors import InvalidAttributeName, MissingParameter
+from cqs.errors import InvalidAttributeName, InvalidAttributeValue, InvalidParameterValue, MissingParameter, OverLimit
 from cqs.model.identity import Mode
+from cqs.model.limits import POLICY_SIZE_MAX
+from cqs.model.options.redrive import parse_redrive
 from cqs.model.options.table import ATTRIBUTES, FIFO_SWITCHES
 from cqs.model.queue import Queue, QueueName, Redrive
 from cqs.service import counts as counting
 from cqs.service import queues
 from cqs.service.archive_rules import authorize_archive
 from cqs.service.encryption import report_queue
-from cqs.service.queue_rules import FIFO_SUFFIX
+from cqs.service.queue_rules import UnfitDeadLetterQueue, check_name
 from cqs.shapes.queues import (
     AttributeValue,
     CreateQueueRequest,
@@ -40,8 +48,21 @@ _log = structlog.get_logger("cqs.api")
 
 
 async def create_queue(context: Context, request: CreateQueueRequest) -> CreateQueueResult:
-    key = QueueName(context.caller.account, request.queue_name)
-    changes = _parse_changes(context, _select_known(context, request))
+    if request.queue_name is None:
+        raise InvalidParameterValue("Value for parameter QueueName is invalid. Reason: Must specify a queue name.")
+    key, texts = QueueName(context.caller.account, request.queue_name), _read_texts(context, request.attributes or {})
+    is_fifo = texts.get("FifoQueue", "").lower() == "true"
+    check_name(key.name, is_fifo=is_fifo)
+    if context.engine.tuning.is_lenient_attributes:
+        texts = _select_known(key.name, texts, is_fifo=is_fifo)
+    try:
+        changes = await _parse_changes(context, key, texts, is_fifo=is_fifo, is_new=True)
+    except OverLimit as error:
+        raise InvalidParameterValue(error.text).hinted(error.hint) from error
+    except InvalidAttributeName as error:
+        if _list_unknown(texts, is_fifo=is_fifo):
+            error.hinted("The server's setting lenient_attributes = true passes over it.")
+        raise
     tags = request.tags or {}
     if context.caller.policy:
         planned = await context.engine.coherence.registry_sync.read_current(key) or context.plan_queue(key)
@@ -52,7 +73,8 @@ async def create_queue(context: Context, request: CreateQueueRequest) -> CreateQ
     if changes.get("is_sse_managed") and context.access.mode is not Mode.OPEN:
         await _authorize_encrypting(context, key)
     await authorize_archive(context.engine, key, tags, context.authorize)
-    queue = await queues.create(context.engine, key, changes, tags, context.read_region())
+    with _quoting_redrive(texts):
+        queue = await queues.create(context.engine, key, changes, tags, context.read_region(), are_tags_compared=True)
     return CreateQueueResult(queue_url=context.queue_url(queue))
 
 
@@ -98,10 +120,12 @@ async def set_queue_attributes(context: Context, request: SetQueueAttributesRequ
     queue = await context.queue(request.queue_url)
     if not request.attributes:
         raise MissingParameter.named("Attribute.Name")
-    changes = _parse_changes(context, request.attributes)
+    texts = _read_texts(context, request.attributes)
+    changes = await _parse_changes(context, queue.key, texts, is_fifo=queue.settings.is_fifo, is_new=False)
     if context.caller.policy:
         await _authorize_changes(context, await context.engine.coherence.registry_sync.reread(queue), changes)
-    await queues.change_settings(context.engine, queue, changes)
+    with _quoting_redrive(texts):
+        await queues.change_settings(context.engine, queue, changes)
 
 
 async def purge_queue(context: Context, request: PurgeQueueRequest) -> None:
@@ -132,28 +156,66 @@ async def _authorize_changes(context: Context, queue: Queue, changes: dict[str, 
         await context.authorize_named("SendMessage", redrive.target_arn)
 
 
-def _select_known(context: Context, request: CreateQueueRequest) -> dict[str, AttributeValue]:
-    """Returns the attributes of a CreateQueue that its type of queue has. Tools written for ElasticMQ pass all
-    properties of a template's queue, such as QueueName and Tags. Raises InvalidAttributeName for those, unless the
-    server is lenient. To a standard queue, FIFO's boolean attributes are unknown even if they are false."""
-    given, is_fifo = request.attributes or {}, request.queue_name.endswith(FIFO_SUFFIX)
-    unknown = [
-        name
-        for name, value in given.items()
-        if (value is not None and name not in ATTRIBUTES)
-        or (name in FIFO_SWITCHES and not is_fifo and str(value).lower() == "false")
-    ]
-    if not unknown:
-        return given
-    if not context.engine.tuning.is_lenient_attributes:
-        hint = "The server's setting lenient_attributes = true passes over it."
-        raise InvalidAttributeName.unknown(unknown[0]).hinted(hint)
-    names = [name[:100] for name in unknown[:_LOGGED_MAX]]
-    _log.warning("attributes_ignored", queue=request.queue_name[:100], attributes=names)
-    return {name: given[name] for name in given.keys() - unknown}
-
-
-def _parse_changes(context: Context, given: dict[str, AttributeValue]) -> dict[str, object]:
-    """Converts attributes into changes of `Settings`. A null is as if the attribute were left out."""
+def _read_texts(context: Context, given: dict[str, AttributeValue]) -> dict[str, str]:
+    """Returns the attributes as texts. A null is as if the attribute were left out."""
     texts = {name: str(value) for name, value in given.items() if value is not None}
-    return attributes.parse_changes(peer_names.translate_attributes(context, texts))
+    return peer_names.translate_attributes(context, texts)
+
+
+def _list_unknown(texts: Mapping[str, str], *, is_fifo: bool) -> list[str]:
+    """Returns the attributes that a lenient CreateQueue passes over. Tools written for ElasticMQ pass all properties
+    of a template's queue, such as QueueName and Tags, and give a standard queue FIFO's switches as false."""
+    return [
+        name
+        for name, text in texts.items()
+        if name not in ATTRIBUTES or (name in FIFO_SWITCHES and not is_fifo and text.lower() == "false")
+    ]
+
+
+def _select_known(queue_name: str, texts: dict[str, str], *, is_fifo: bool) -> dict[str, str]:
+    """Returns the attributes without the unknown ones, which it logs."""
+    if not (unknown := _list_unknown(texts, is_fifo=is_fifo)):
+        return texts
+    _log.warning("attributes_ignored", queue=queue_name, attributes=[name[:100] for name in unknown[:_LOGGED_MAX]])
+    return {name: texts[name] for name in ATTRIBUTES if name in texts and name not in unknown}
+
+
+async def _parse_changes(
+    context: Context, key: QueueName, texts: dict[str, str], *, is_fifo: bool, is_new: bool
+) -> dict[str, object]:
+    """Converts attributes into changes of `Settings`, in SQS's order, and with the checks that a call gets beyond those
+    of a file. Raises as `attributes.parse_changes`."""
+    changes: dict[str, object] = {}
+    for name in attributes.sort_for_checking(texts, is_fifo=is_fifo, is_new=is_new):
+        text = texts[name]
+        if name in FIFO_SWITCHES and not is_fifo:
+            raise InvalidAttributeName.unknown(name)
+        if name == "RedrivePolicy":
+            parse_redrive(name, text, needs_count=True)
+        if name == "Policy":
+            await _check_principals(context, key, text)
+        changes |= attributes.parse_changes({name: text})
+    return changes | {"policy": normalize(texts["Policy"])} if texts.get("Policy") else changes
+
+
+async def _check_principals(context: Context, key: QueueName, policy: str) -> None:
+    """Raises InvalidAttributeValue if an enforced policy newly names a user or role that the caller's account lacks.
+    The commands are exempt, since an import may come before its users."""
+    engine, account = context.engine, context.caller.account
+    if context.access.mode is not Mode.ENFORCED or engine.accounts is None or is_from_command(context.head):
+        return
+    if len(policy) > POLICY_SIZE_MAX or not (named := parser.list_users(policy, account)):
+        return
+    if stored := await engine.coherence.registry_sync.read_current(key):
+        named -= parser.list_users(stored.settings.policy, account)
+    if missing := named - {user.arn for user in (await engine.accounts.identities()).users}:
+        raise InvalidAttributeValue.of("Policy", f"The principal {min(missing)} does not exist.")
+
+
+@contextmanager
+def _quoting_redrive(texts: Mapping[str, str]) -> Iterator[None]:
+    """Makes a refusal of the dead-letter queue quote the RedrivePolicy as the caller wrote it."""
+    try:
+        yield
+    except UnfitDeadLetterQueue as error:
+        raise InvalidParameterValue.of(texts["RedrivePolicy"], "RedrivePolicy", error.reason) from error

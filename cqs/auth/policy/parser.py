@@ -35,7 +35,8 @@ Json = dict[str, object]
 def read(text: str) -> Policy:
     """Parses a policy that is being set. Raises OverLimit, or InvalidAttributeValue with the reason."""
     if len(text.encode("utf-8", "surrogatepass")) > limits.POLICY_SIZE_MAX:
-        raise OverLimit(f"Submitted policy is over max allowed size of {limits.POLICY_SIZE_MAX} bytes.")
+        hint = f"A policy has at most {limits.POLICY_SIZE_MAX} bytes."
+        raise OverLimit("Submitted policy is over max allowed size.").hinted(hint)
     try:
         version, statements = decode(text)
         _check_quotas(statements)
@@ -80,7 +81,8 @@ def _check_quotas(statements: list[Json]) -> None:
     def check(count: int, what: str, count_max: int, where: str = "a statement from the submitted policy") -> None:
         if count > count_max:
             found = counted(count, f"{what} was", f"{what}s were")
-            raise OverLimit(f"{found} found in {where}, max allowed is {count_max}")
+            text = f"{found} found in {where}, max allowed is {count_max}"
+            raise InvalidAttributeValue.of(text, "Name fewer.") if what == "principal" else OverLimit(text)
 
     check(len(statements), "statement", limits.POLICY_STATEMENTS_MAX, "the submitted policy")
     for raw in statements:
@@ -148,6 +150,15 @@ def list_principals(raw: Json) -> list[tuple[str, str]]:
         return []
     kinds = _object({"AWS": "*"} if value == "*" else value, "Principal", _PRINCIPAL_KINDS)
     return [(kind, text) for kind, texts in kinds.items() for text in list_texts(texts, f"Principal {kind}")]
+
+
+def list_users(text: str, account: str) -> set[str]:
+    """Returns the ARNs of the account's users and roles that a policy names, or none if it can't be read."""
+    try:
+        arns = [_ARN.fullmatch(name) for raw in decode(text)[1] for _, name in list_principals(raw)]
+    except ValueError:
+        return set()
+    return {arn[0] for arn in arns if arn and arn[2] == account and arn[3] != "root"}
 
 
 def _principal(kind: str, text: str) -> Principal | None:

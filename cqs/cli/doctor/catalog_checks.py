@@ -12,7 +12,7 @@ from cqs.errors import AccessDenied
 from cqs.model.identity import Mode
 from cqs.model.options.pause_end import describe_pause
 from cqs.model.options.tag_names import describe_unused_tags
-from cqs.model.queue import Queue, QueueName, name_of_arn
+from cqs.model.queue import QueueName, RedriveAllow, Queue, QueueName, name_of_arn
 from cqs.service.dead_letter_retention import list_early_expiries
 from cqs.service.topics import problems
 from cqs.service.webhooks import urls
@@ -28,14 +28,18 @@ _TO_ALLOW = {
 
 
 def check_queues(queues: Sequence[Queue]) -> Iterator[Finding]:
-    """Yields a warning for each dead-letter queue that is missing or expires its messages early, each missing
-    archive, and each tag that looks like one of ours and has no effect."""
+    """Yields a warning for each dead-letter queue that is missing, refuses a source or expires its messages early, each
+    missing archive, and each tag that looks like one of ours and has no effect."""
     names = {queue.key for queue in queues}
+    allows: dict[QueueName | None, RedriveAllow | None] = {one.key: one.settings.redrive_allow for one in queues}
     for queue in queues:
         part, redrive = f"queue {queue.arn}", queue.settings.redrive
         if redrive is not None and name_of_arn(redrive.target_arn) not in names:
             text = f"its dead-letter queue {redrive.target_arn} does not exist, so failed messages are delivered again"
             yield warning(part, text, "create that queue, or change the RedrivePolicy")
+        if redrive and (allow := allows.get(name_of_arn(redrive.target_arn))) and not allow.admits(queue.key):
+            text = f"its dead-letter queue {redrive.target_arn} does not admit it, so failed messages stay"
+            yield warning(part, text, "change that queue's RedriveAllowPolicy, or the RedrivePolicy")
         if queue.archive_key and queue.archive_key not in names:
             text = f"its archive {queue.archive_key.name} does not exist, so deleted messages are not kept"
             yield warning(part, text, "create that queue, or change the tag cqs:archive")

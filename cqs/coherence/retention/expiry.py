@@ -149,8 +149,8 @@ class Expiry(Mechanism):
             )
         if any(hold.lacks_target for hold in self._held.values()):
             troubles.append(
-                "Expired messages wait because a dead-letter queue is missing. The log names their queue: "
-                "create its dead-letter queue, or change its RedrivePolicy."
+                "Expired messages wait because a dead-letter queue is missing or does not admit them. The log names "
+                "their queue: create its dead-letter queue, or change its RedrivePolicy or the RedriveAllowPolicy."
             )
         return troubles
 

@@ -3,29 +3,31 @@ policy."""
 
 import msgspec
 
-from cqs.errors import InvalidParameterValue
+from cqs.errors import InvalidAttributeValue, InvalidParameterValue
 from cqs.model import limits
 from cqs.model.queue import Redrive, RedriveAllow, RedrivePermission, name_of_arn
 
 _TARGET, _COUNT = "deadLetterTargetArn", "maxReceiveCount"
 _PERMISSION, _SOURCES = "redrivePermission", "sourceQueueArns"
 _ARN_LENGTH_MAX = 256
-_BAD_ALLOW = "Amazon SQS can't create the redrive allow policy, as it's in an unsupported format."
+_NO_ALLOW = "Amazon SQS can't create the redrive allow policy"
+_BAD_ALLOW = f"{_NO_ALLOW}, as it\N{RIGHT SINGLE QUOTATION MARK}s in an unsupported format."
 
 
-def parse_redrive(name: str, text: str) -> Redrive | None:
-    """Parses a RedrivePolicy, or returns None for "". Raises InvalidParameterValue. Whether the target exists and fits
-    is checked by the service."""
+def parse_redrive(name: str, text: str, *, needs_count: bool = False) -> Redrive | None:
+    """Parses a RedrivePolicy, or returns None for "". A call needs the count, while a file may leave it out. Raises
+    InvalidAttributeValue, InvalidParameterValue. Whether the target exists and fits is checked by the service."""
     if not text:
         return None
     policy = _read_object(name, text)
     if policy is None:
-        raise InvalidParameterValue.of(text, name, "Redrive policy is not a valid JSON map.")
-    if _TARGET not in policy:
-        reason = f"Redrive policy does not contain mandatory attribute: {_TARGET}."
-        raise InvalidParameterValue.of(text, name, reason)
+        raise InvalidAttributeValue.with_reason(name, "Redrive policy is not a valid JSON map.")
+    for member in (_TARGET, _COUNT) if needs_count else (_TARGET,):
+        if member not in policy:
+            reason = f"Redrive policy does not contain mandatory attribute: {member}."
+            raise InvalidParameterValue.of(text, name, reason)
     if not policy.keys() <= {_TARGET, _COUNT}:
-        reason = f"Only following attributes are supported: [{_TARGET}, {_COUNT}]."
+        reason = f"Only following attributes are supported: [{_COUNT}, {_TARGET}]."
         raise InvalidParameterValue.of(text, name, reason)
     target = policy[_TARGET]
     if not isinstance(target, str) or name_of_arn(target) is None:
@@ -40,26 +42,28 @@ def write_redrive(redrive: Redrive | None) -> str:
 
 
 def parse_redrive_allow(name: str, text: str) -> RedriveAllow | None:
-    """Parses a RedriveAllowPolicy, or returns None for "". Raises InvalidParameterValue."""
+    """Parses a RedriveAllowPolicy, or returns None for "". Raises InvalidAttributeValue, InvalidParameterValue."""
     if not text:
         return None
     policy = _read_object(name, text)
     if policy is None or _PERMISSION not in policy or not policy.keys() <= {_PERMISSION, _SOURCES}:
-        raise InvalidParameterValue.of(text, name, _BAD_ALLOW)
+        raise InvalidAttributeValue.with_reason(name, _BAD_ALLOW)
     try:
         permission = msgspec.convert(policy[_PERMISSION], RedrivePermission)
         sources = msgspec.convert(policy.get(_SOURCES), tuple[str, ...] | None) or ()
     except ValueError as error:
-        raise InvalidParameterValue.of(text, name, _BAD_ALLOW) from error
-    if (permission is RedrivePermission.BY_QUEUE) != bool(sources):
-        reason = f"{_SOURCES} must be given with byQueue, and only with it."
-        raise InvalidParameterValue.of(text, name, reason)
-    if len(sources) > limits.REDRIVE_SOURCES_MAX:
-        reason = f"{_SOURCES} can name at most {limits.REDRIVE_SOURCES_MAX} queues."
-        raise InvalidParameterValue.of(text, name, reason)
-    if not all(map(_is_queue, sources)):
-        raise InvalidParameterValue.of(text, name, f"{_SOURCES} must be ARNs of queues.")
-    return RedriveAllow(permission, sources)
+        raise InvalidAttributeValue.with_reason(name, _BAD_ALLOW) from error
+    if permission is RedrivePermission.BY_QUEUE and not sources:
+        reason = f"When you specify the byQueue permission type, you must also specify one or more {_SOURCES} values."
+    elif permission is not RedrivePermission.BY_QUEUE and sources:
+        reason = f"To specify one or more source queue ARNs, you must set {_PERMISSION} to byQueue."
+    elif len(sources) > limits.REDRIVE_SOURCES_MAX:
+        reason = f"The maximum number of source queue ARNs you can specify is {limits.REDRIVE_SOURCES_MAX}."
+    elif not all(map(_is_queue, sources)):
+        reason = f"{_SOURCES} must be ARNs of queues."
+    else:
+        return RedriveAllow(permission, sources)
+    raise InvalidParameterValue.of(text, name, f"{_NO_ALLOW}. {reason}")
 
 
 def write_redrive_allow(allow: RedriveAllow | None) -> str:

@@ -58,6 +58,8 @@ class QueueAttribute(Option):
         InvalidParameterValue."""
         if (value := self.kind.read(text)) is None and self.kind.allowed != JSON:
             reason = self.kind.refusal.format(name=self.name) or f"Must be {self.kind.allowed}."
+            if self.kind.labels:
+                raise InvalidAttributeValue.with_reason(self.name, "not a supported value.").hinted(reason)
             raise InvalidAttributeValue.of(self.name, reason)
         return value
 

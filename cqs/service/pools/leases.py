@@ -141,8 +141,8 @@ async def _dead_letter(engine: Engine, queue: Queue, changes: Sequence[Change]) 
             await engine.coherence.dead_letters.move_stored(queue, target, failures)
             return results
     missing = QueueDoesNotExist(
-        f"The dead-letter queue {redrive.target_arn} is missing, so the message stays in its queue. Create "
-        "the dead-letter queue, or change the RedrivePolicy."
+        f"The dead-letter queue {redrive.target_arn} is missing or does not admit this pool, so the message stays in "
+        "its queue. Create the dead-letter queue, or change the RedrivePolicy or the RedriveAllowPolicy."
         if redrive
         else f"{name_dead_letter_queue(queue.name)} can't be the dead-letter queue of {queue.name}, so the message "
         "stays in its queue. Give the pool a RedrivePolicy."

@@ -13,6 +13,7 @@ from cqs.cli.commands.queues.tag_warnings import warn_of_tags
 from cqs.cli.commands.server_command import Session, server_command
 from cqs.client import CallFailed, Client
 from cqs.client.optional import optional_calls
+from cqs.errors import QUEUE_DIFFERS
 from cqs.model.limits import QUEUE_NAME, REDRIVE_COUNT_DEFAULT, REDRIVE_COUNT_MAX, REDRIVE_COUNT_MIN
 from cqs.model.queue import is_fifo_url, name_of_url
 from cqs.service.dead_letter_retention import RETENTION_S
@@ -72,7 +73,13 @@ def command(
         attributes["RedrivePolicy"] = json.dumps(policy)
     elif max_receives is not None:
         raise click.UsageError("--max-receives needs --dead-letter")
-    answer = client.call("CreateQueue", QueueName=name, Attributes=attributes or None, tags=tags or None)
+    call_create = partial(client.call, "CreateQueue", QueueName=name, Attributes=attributes or None)
+    try:
+        answer = call_create(tags=tags or None)
+    except CallFailed as error:
+        if f"{QUEUE_DIFFERS} tags" not in str(error):
+            raise
+        answer = call_create()
     if tags:
         _add_missing_tags(session, answer["QueueUrl"], tags)
     warn_of_policy(session, answer["QueueUrl"], attributes)
@@ -82,7 +89,7 @@ def command(
 
 
 def _add_missing_tags(session: Session, url: str, tags: Mapping[str, str]) -> None:
-    """Gives the queue the tags that it lacks, since CreateQueue leaves those of an existing queue alone. It replaces no
+    """Gives the queue the tags that it lacks, since CreateQueue never changes those of an existing queue. It replaces no
     value, and so adds nothing if it may not read them. A refusal is only a warning."""
     stored, advice = None, f"`cqs set {name_of_url(url)} --tag`"
     try:
