@@ -53,6 +53,10 @@ async def create_queue(context: Context, request: CreateQueueRequest) -> CreateQ
     key, texts = QueueName(context.caller.account, request.queue_name), _read_texts(context, request.attributes or {})
     is_fifo = texts.get("FifoQueue", "").lower() == "true"
     check_name(key.name, is_fifo=is_fifo)
+    planned = None
+    if context.caller.policy:
+        planned = await context.engine.coherence.registry_sync.read_current(key) or context.plan_queue(key)
+        context.authorize(context.action, planned)
     if context.engine.tuning.is_lenient_attributes:
         texts = _select_known(key.name, texts, is_fifo=is_fifo)
     try:
@@ -64,9 +68,7 @@ async def create_queue(context: Context, request: CreateQueueRequest) -> CreateQ
             error.hinted("The server's setting lenient_attributes = true passes over it.")
         raise
     tags = request.tags or {}
-    if context.caller.policy:
-        planned = await context.engine.coherence.registry_sync.read_current(key) or context.plan_queue(key)
-        context.authorize(context.action, planned)
+    if planned is not None:
         if tags:
             context.authorize("TagQueue", planned)
         await _authorize_changes(context, planned, changes)
@@ -184,25 +186,26 @@ async def _parse_changes(
     context: Context, key: QueueName, texts: dict[str, str], *, is_fifo: bool, is_new: bool
 ) -> dict[str, object]:
     """Converts attributes into changes of `Settings`, in SQS's order, and with the checks that a call gets beyond those
-    of a file. Raises as `attributes.parse_changes`."""
+    of a file. A command's policy is taken as it is, since an import restores it, perhaps before its users. Raises as
+    `attributes.parse_changes`."""
     changes: dict[str, object] = {}
+    policy = "" if is_from_command(context.head) else texts.get("Policy", "")
     for name in attributes.sort_for_checking(texts, is_fifo=is_fifo, is_new=is_new):
         text = texts[name]
         if name in FIFO_SWITCHES and not is_fifo:
             raise InvalidAttributeName.unknown(name)
         if name == "RedrivePolicy":
             parse_redrive(name, text, needs_count=True)
-        if name == "Policy":
-            await _check_principals(context, key, text)
+        if name == "Policy" and policy:
+            await _check_principals(context, key, policy)
         changes |= attributes.parse_changes({name: text})
-    return changes | {"policy": normalize(texts["Policy"])} if texts.get("Policy") else changes
+    return changes | {"policy": normalize(policy)} if policy else changes
 
 
 async def _check_principals(context: Context, key: QueueName, policy: str) -> None:
-    """Raises InvalidAttributeValue if an enforced policy newly names a user or role that the caller's account lacks.
-    The commands are exempt, since an import may come before its users."""
+    """Raises InvalidAttributeValue if an enforced policy newly names a user or role that the caller's account lacks."""
     engine, account = context.engine, context.caller.account
-    if context.access.mode is not Mode.ENFORCED or engine.accounts is None or is_from_command(context.head):
+    if context.access.mode is not Mode.ENFORCED or engine.accounts is None:
         return
     if len(policy) > POLICY_SIZE_MAX or not (named := parser.list_users(policy, account)):
         return
