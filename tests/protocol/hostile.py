@@ -26,7 +26,7 @@ MEMBERS: dict[str, Any] = {
     "MessageSystemAttributes": {"AWSTraceHeader": TEXT},
     "AttributeNames": ["All"],
     "MessageAttributeNames": ["All", "a.*"],
-    "Attributes": {"VisibilityTimeout": "10", "RedrivePolicy": f'{{"deadLetterTargetArn":"{ARN}"}}'},
+    "Attributes": {"VisibilityTimeout": "10", "RedrivePolicy": f'{{"deadLetterTargetArn":"{ARN}","maxReceiveCount":3}}'},
     "tags": {"k": "v"},
     "Tags": {"k": "v"},
     "TagKeys": ["k"],

@@ -62,7 +62,7 @@ async def test_topic_its_subscription_and_their_queues_are_found(world, place):
 async def test_dead_letter_queue_is_found_by_policies_and_move_tasks(world, place):
     source, dead = f"arn:aws:sqs:{place}:orders", f"arn:aws:sqs:{place}:dead"
     allow = json.dumps({"redrivePermission": "byQueue", "sourceQueueArns": [source]})
-    redrive = json.dumps({"deadLetterTargetArn": dead})
+    redrive = json.dumps({"deadLetterTargetArn": dead, "maxReceiveCount": 3})
 
     await world.json("SetQueueAttributes", QueueUrl="dead", Attributes={"RedriveAllowPolicy": allow})
     await world.json("SetQueueAttributes", QueueUrl=STANDARD, Attributes={"RedrivePolicy": redrive})

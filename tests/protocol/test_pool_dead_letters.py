@@ -54,7 +54,8 @@ async def test_jobs_that_fail_at_once_share_one_dead_letter_queue(jobs):
 
 async def test_the_new_queue_has_the_pools_encryption_and_policy(jobs):
     def deny(arn):
-        statement = {"Effect": "Deny", "Principal": {"AWS": "111111111111"}, "Action": "sqs:*", "Resource": arn}
+        other = "arn:aws:iam::111111111111:root"
+        statement = {"Effect": "Deny", "Principal": {"AWS": other}, "Action": "sqs:*", "Resource": arn}
         return {"Version": "2012-10-17", "Statement": [statement]}
 
     await jobs.call(

@@ -207,6 +207,42 @@ def test_deny_all_lets_no_source_in(sqs: Any, new_queue: NewQueue) -> None:
         new_queue(RedrivePolicy=redrive(arn(sqs, dead)))
 
 
+@pytest.mark.parametrize("permission", ["denyAll", "byQueue"])
+def test_message_stays_while_the_dead_letter_queue_does_not_admit_its_source(sqs, pair, permission):
+    url, dead = pair
+    sources = [f"{ACCOUNT_ARN}:other"] if permission == "byQueue" else None
+    allow = json.dumps({"redrivePermission": permission, "sourceQueueArns": sources})
+    set_attributes(sqs, dead, RedriveAllowPolicy=allow)
+    send(sqs, url, "poison")
+
+    assert [receive_one(sqs, url)["Body"] for _ in range(3)] == ["poison"] * 3
+    assert receive(sqs, dead) == []
+    set_attributes(sqs, url, DelaySeconds=1)
+
+    set_attributes(sqs, dead, RedriveAllowPolicy="")
+    assert receive(sqs, url) == []
+    assert receive_one(sqs, dead)["Body"] == "poison"
+
+
+def test_queue_must_admit_itself_to_be_its_own_dead_letter_queue(sqs, new_queue):
+    url = new_queue(RedriveAllowPolicy=json.dumps({"redrivePermission": "denyAll"}))
+    with refused("InvalidParameterValue", "RedriveAllowPolicy attribute prevents you"):
+        set_attributes(sqs, url, RedrivePolicy=redrive(arn(sqs, url)))
+
+
+@pytest.mark.parametrize(
+    ("count", "reason"),
+    [
+        ({}, "Redrive policy does not contain mandatory attribute: maxReceiveCount."),
+        ({"maxReceiveCount": "2"}, "Dead letter target does not exist."),
+    ],
+)
+def test_refused_redrive_policy_is_quoted_as_it_was_written(sqs, new_queue, count, reason):
+    text = json.dumps(count | {"deadLetterTargetArn": f"{ACCOUNT_ARN}:nowhere"})
+    with refused("InvalidParameterValue", f"Value {text} for parameter RedrivePolicy is invalid. Reason: {reason}"):
+        new_queue(RedrivePolicy=text)
+
+
 def test_by_queue_lets_only_the_named_sources_in(sqs: Any, new_queue: NewQueue) -> None:
     friend, stranger = new_queue(), new_queue()
     allowed = {"redrivePermission": "byQueue", "sourceQueueArns": [arn(sqs, friend)]}
@@ -220,11 +256,9 @@ def test_by_queue_lets_only_the_named_sources_in(sqs: Any, new_queue: NewQueue) 
 @pytest.mark.parametrize(
     "policy",
     [
-        {"redrivePermission": "someone"},
         {"redrivePermission": "allowAll", "sourceQueueArns": [f"{ACCOUNT_ARN}:a"]},
         {"redrivePermission": "byQueue"},
         {"redrivePermission": "byQueue", "sourceQueueArns": [f"{ACCOUNT_ARN}:q{number}" for number in range(11)]},
-        {},
     ],
 )
 def test_bad_allow_policy_is_refused(sqs: Any, new_queue: NewQueue, policy: dict[str, Any]) -> None:

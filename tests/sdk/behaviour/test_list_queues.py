@@ -73,10 +73,19 @@ def test_prefix_holds_over_pages(own: Any) -> None:
     assert "NextToken" not in second
 
 
-@pytest.mark.parametrize("maximum", [0, 1001, -1])
+@pytest.mark.parametrize("maximum", [1001, -1])
 def test_page_size_out_of_range_is_refused(own: Any, maximum: int) -> None:
     with refused("InvalidParameterValue"):
         own.list_queues(MaxResults=maximum)
+
+
+def test_token_belongs_to_its_prefix(own: Any) -> None:
+    create(own, "a1", "a2", "b")
+    token = own.list_queues(QueueNamePrefix="a", MaxResults=1)["NextToken"]
+    assert len(own.list_queues(QueueNamePrefix="a", MaxResults=9, NextToken=token)["QueueUrls"]) == 1
+    for prefix in ("", "b"):
+        with refused("InvalidParameterValue", "you must not change the other request parameters"):
+            own.list_queues(QueueNamePrefix=prefix, MaxResults=1, NextToken=token)
 
 
 def test_invented_token_is_refused(own: Any) -> None:

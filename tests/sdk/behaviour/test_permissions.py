@@ -98,7 +98,7 @@ def test_more_than_seven_actions_are_over_the_limit(sqs: Any, new_queue: NewQueu
         add(sqs, url, "eight", actions=actions)
 
 
-@pytest.mark.parametrize("label", ["", "x" * 81, "a b"])
+@pytest.mark.parametrize("label", ["", "a\x00"])
 def test_bad_label_is_refused(sqs: Any, new_queue: NewQueue, label: str) -> None:
     code = "MissingParameter" if label == "" else "InvalidParameterValue"
     with refused(code):

@@ -10,6 +10,7 @@ pytestmark = pytest.mark.slow
 
 ALLOW = {"Effect": "Allow", "Principal": "*", "Action": "sqs:SendMessage", "Resource": "*"}
 ACCOUNTS = [f"{number:012}" for number in range(51)]
+ROOTS = [f"arn:aws:iam::{account}:root" for account in ACCOUNTS]
 
 
 def policy(*statements):
@@ -29,7 +30,7 @@ def conditions(count):
         ALLOW | {"Sid": "", "Principal": {"Service": "sns.amazonaws.com", "Federated": "accounts.google.com"}},
         ALLOW | {"Action": ["sqs:SendMessageBatch", "kms:Decrypt"], "Resource": "arn:aws:sqs:*:*:${aws:username}"},
         ALLOW | {"Condition": {"ArnLike": {"aws:SourceArn": "*"}, "NumericLessThan": {"aws:MultiFactorAuthAge": "9"}}},
-        {"Effect": "Allow", "NotPrincipal": {"AWS": ACCOUNTS[0]}, "NotAction": "sqs:Purge*", "NotResource": ["x"]},
+        {"Effect": "Allow", "NotPrincipal": {"AWS": ROOTS[0]}, "NotAction": "sqs:Purge*", "NotResource": ["x"]},
     ],
 )
 def test_policy_is_stored_and_returned(sqs, new_queue, statement):
@@ -41,7 +42,7 @@ def test_policy_is_stored_and_returned(sqs, new_queue, statement):
     [
         [ALLOW | conditions(1)] * 20,
         [ALLOW | conditions(10)] * 2,
-        [ALLOW | {"Principal": {"AWS": ACCOUNTS[:50] * 2}}] * 2,
+        [ALLOW | {"Principal": {"AWS": ROOTS[:50]}}] * 2,
     ],
     ids=["statements", "conditions", "principals"],
 )
@@ -54,7 +55,6 @@ def test_policy_at_a_quota_is_accepted(sqs, new_queue, statements):
     [
         ("21 statements were found", [ALLOW] * 21),
         ("11 conditions were found", [ALLOW | conditions(11)]),
-        ("51 principals were found", [ALLOW | {"Principal": {"AWS": ACCOUNTS}}]),
         ("8 actions were found", [ALLOW | {"Action": [f"sqs:{letter}*" for letter in "ACDGLPRS"]}]),
         ("over max allowed size", [ALLOW | {"Sid": "x" * 8_192}]),
     ],
@@ -63,14 +63,28 @@ def test_policy_beyond_a_quota_is_over_the_limit(sqs, new_queue, text, statement
     url = new_queue(Policy=policy(ALLOW))
     with refused("OverLimit", text, status=403):
         set_attributes(sqs, url, Policy=policy(*statements))
-    with refused("OverLimit", text, status=403):
+    with refused("InvalidParameterValue", text):
         new_queue(Policy=policy(*statements))
     assert attributes(sqs, url, "Policy") == {"Policy": policy(ALLOW)}
 
 
-def test_permission_for_too_many_accounts_is_over_the_limit(sqs, new_queue):
-    with refused("OverLimit", "51 principals were found", status=403):
+def test_principals_are_counted_once_and_at_most_fifty(sqs, new_queue):
+    new_queue(Policy=policy(ALLOW | {"Principal": {"AWS": ACCOUNTS[:50] * 2}}))
+    with refused("InvalidAttributeValue", "51 principals were found"):
+        new_queue(Policy=policy(ALLOW | {"Principal": {"AWS": ACCOUNTS}}))
+    with refused("InvalidAttributeValue", "51 principals were found"):
         sqs.add_permission(QueueUrl=new_queue(), Label="all", AWSAccountIds=ACCOUNTS, Actions=["SendMessage"])
+
+
+@pytest.mark.parametrize(
+    ("given", "kept"), [(ACCOUNTS[1], ROOTS[1]), ([ACCOUNTS[1], ROOTS[1]], ROOTS[1]), (ACCOUNTS[:2], ROOTS[:2])]
+)
+def test_accounts_are_kept_as_arns_and_a_sid_makes_no_other_queue(sqs, unique, given, kept):
+    name, statement = unique("orders"), ALLOW | {"Principal": {"AWS": given}}
+    url = sqs.create_queue(QueueName=name, Attributes={"Policy": policy(statement)})["QueueUrl"]
+
+    assert sqs.create_queue(QueueName=name, Attributes={"Policy": policy(statement | {"Sid": "x"})})["QueueUrl"] == url
+    assert json.loads(attributes(sqs, url)["Policy"])["Statement"] == [ALLOW | {"Principal": {"AWS": kept}}]
 
 
 def test_statement_with_any_sid_can_be_removed(sqs, new_queue):

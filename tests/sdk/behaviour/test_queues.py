@@ -92,10 +92,15 @@ def test_creating_again_with_other_attributes_is_refused(sqs: Any, unique: Names
         sqs.create_queue(QueueName=name, Attributes={"DelaySeconds": "6"})
 
 
-def test_tags_take_no_part_in_comparing_queues(sqs: Any, unique: Names) -> None:
+def test_creating_again_takes_only_tags_that_the_queue_has(sqs: Any, unique: Names) -> None:
     name = unique("orders")
-    first = sqs.create_queue(QueueName=name, tags={"team": "a"})["QueueUrl"]
-    assert sqs.create_queue(QueueName=name, tags={"team": "b"})["QueueUrl"] == first
+    first = sqs.create_queue(QueueName=name, tags={"team": "a", "tier": "1"})["QueueUrl"]
+    assert sqs.create_queue(QueueName=name)["QueueUrl"] == first
+    assert sqs.create_queue(QueueName=name, tags={"team": "a"})["QueueUrl"] == first
+    for other in ({"team": "b"}, {"team": "a", "cqs:concurrency": "5"}):
+        with refused("QueueAlreadyExists", "a different value for tags"):
+            sqs.create_queue(QueueName=name, tags=other)
+    assert sqs.list_queue_tags(QueueUrl=first)["Tags"] == {"team": "a", "tier": "1"}
 
 
 @pytest.mark.parametrize("length", [1, 79, 80])

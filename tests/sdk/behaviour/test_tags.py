@@ -53,6 +53,15 @@ def test_bad_tag_is_refused(sqs: Any, new_queue: NewQueue, key: str, value: str)
     assert tags(sqs, url) == {}
 
 
+@pytest.mark.parametrize("key", ["", "x" * 129])
+def test_impossible_key_removes_no_tag(sqs: Any, new_queue: NewQueue, key: str) -> None:
+    url = new_queue()
+    sqs.tag_queue(QueueUrl=url, Tags={"team": "a"})
+    with refused("InvalidParameterValue", "Tag keys must be between 1 and 128 characters"):
+        sqs.untag_queue(QueueUrl=url, TagKeys=["team", key])
+    assert tags(sqs, url)["team"] == "a"
+
+
 def test_tags_of_a_missing_queue_are_refused(sqs: Any, new_queue: NewQueue) -> None:
     url = new_queue()
     sqs.delete_queue(QueueUrl=url)

@@ -105,5 +105,6 @@ class Shop:
         return given | {
             "Subscribe": {"Endpoint": ARN},
             "Publish": {"Message": "x"},
+            "CreateQueue": {"QueueName": "orders"},
             "SetSubscriptionAttributes": {"AttributeName": "RawMessageDelivery", "AttributeValue": "true"},
         }.get(action, {})

@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from cqs.api.attributes import NAMES, expand_names, needs_counts, parse_changes, read
+from cqs.api.attributes import sort_for_checking, NAMES, expand_names, needs_counts, parse_changes, read
 from cqs.cache.interface import Counts
 from cqs.errors import InvalidAttributeName, InvalidAttributeValue, InvalidParameterValue
 from cqs.model.options.table import ATTRIBUTES
@@ -125,9 +125,6 @@ def test_receive_count_of_redrive_policy_is_1_to_1000(count: object) -> None:
 @pytest.mark.parametrize(
     ("text", "reason"),
     [
-        ("nope", "not a valid JSON map"),
-        ("[]", "not a valid JSON map"),
-        ("[" * 8_192, "not a valid JSON map"),
         ("[" * 8_193, "at most 8192 characters"),
         ('{"maxReceiveCount":1}', "does not contain mandatory attribute: deadLetterTargetArn"),
         (redrive_policy(deadLetterTargetArn=5), "Invalid value for deadLetterTargetArn"),
@@ -143,25 +140,52 @@ def test_redrive_policy_is_checked_for_its_form(text: str, reason: str) -> None:
 @pytest.mark.parametrize(
     "policy",
     [
-        "x",
-        "[]",
-        "{}",
-        '{"redrivePermission":"some"}',
-        '{"redrivePermission":1}',
         '{"redrivePermission":"byQueue"}',
         '{"redrivePermission":"allowAll","sourceQueueArns":["a"]}',
-        '{"redrivePermission":"byQueue","sourceQueueArns":"a"}',
-        '{"redrivePermission":"byQueue","sourceQueueArns":[1]}',
         json.dumps({"redrivePermission": "byQueue", "sourceQueueArns": [TARGET] * 11}),
         json.dumps({"redrivePermission": "byQueue", "sourceQueueArns": [TARGET, "a"]}),
         json.dumps({"redrivePermission": "byQueue", "sourceQueueArns": [TARGET + "!"]}),
         json.dumps({"redrivePermission": "byQueue", "sourceQueueArns": [TARGET.replace("us-east-1", "r" * 300)]}),
-        '{"redrivePermission":"allowAll","extra":1}',
     ],
 )
 def test_redrive_allow_policy_is_checked(policy: str) -> None:
     with pytest.raises(InvalidParameterValue):
         parse_changes({"RedriveAllowPolicy": policy})
+
+
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [
+        *(("RedrivePolicy", text) for text in ("nope", "[]", "[" * 8_192)),
+        *(("RedriveAllowPolicy", text) for text in ("x", "[]", "{}", '{"redrivePermission":1}')),
+        ("RedriveAllowPolicy", '{"redrivePermission":"some"}'),
+        ("RedriveAllowPolicy", '{"redrivePermission":"byQueue","sourceQueueArns":"a"}'),
+        ("RedriveAllowPolicy", '{"redrivePermission":"byQueue","sourceQueueArns":[1]}'),
+        ("RedriveAllowPolicy", '{"redrivePermission":"allowAll","extra":1}'),
+    ],
+)
+def test_unreadable_redrive_document_is_an_invalid_attribute(name: str, text: str) -> None:
+    with pytest.raises(InvalidAttributeValue, match=r"not a valid JSON map|in an unsupported format"):
+        parse_changes({name: text})
+
+
+@pytest.mark.parametrize(
+    ("names", "is_fifo", "is_new", "first"),
+    [
+        ("VisibilityTimeout DelaySeconds", False, False, "DelaySeconds"),
+        ("Policy DelaySeconds", False, False, "Policy"),
+        ("DelaySeconds Policy", False, False, "DelaySeconds"),
+        ("Policy DelaySeconds", False, True, "DelaySeconds"),
+        ("MessageRetentionPeriod DelaySeconds SqsManagedSseEnabled", False, False, "DelaySeconds"),
+        ("MessageRetentionPeriod DelaySeconds SqsManagedSseEnabled", True, False, "SqsManagedSseEnabled"),
+        ("Policy FifoThroughputLimit DeduplicationScope", True, False, "DeduplicationScope"),
+        ("ContentBasedDeduplication SqsManagedSseEnabled", True, False, "SqsManagedSseEnabled"),
+    ],
+)
+def test_attributes_are_checked_in_the_order_of_sqs(names: str, is_fifo: bool, is_new: bool, first: str) -> None:
+    ordered = sort_for_checking(names.split(), is_fifo=is_fifo, is_new=is_new)
+
+    assert (ordered[0], sorted(ordered)) == (first, sorted(names.split()))
 
 
 def test_all_on_a_standard_queue_is_the_unconditional_set() -> None:

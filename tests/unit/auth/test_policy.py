@@ -79,7 +79,7 @@ def test_policy_of_8192_bytes_is_read_and_of_8193_refused() -> None:
     padded = policy + " " * (limits.POLICY_SIZE_MAX - len(policy))
 
     assert read(padded).statements == read(policy).statements
-    with pytest.raises(OverLimit, match="over max allowed size of 8192 bytes"):
+    with pytest.raises(OverLimit, match=r"over max allowed size\. A policy has at most 8192 bytes"):
         read(padded + " ")
 
 

@@ -66,14 +66,16 @@ async def test_policy_ends_with_its_last_statement() -> None:
     assert policy_of(bench, queue) is None
 
 
-async def test_own_policy_is_extended_and_kept() -> None:
-    mine = {"Version": "2012-10-17", "Statement": {"Sid": "mine", "Effect": "Deny", "Principal": "*"}}
+@pytest.mark.parametrize(("resource", "version"), [("*", "2008-10-17"), ("arn:${aws:username}", "2012-10-17")])
+async def test_own_policy_is_extended_and_keeps_its_meaning(resource: str, version: str) -> None:
+    deny = {"Sid": "mine", "Effect": "Deny", "Principal": "*", "Resource": resource}
+    mine = {"Version": "2012-10-17", "Statement": deny}
     bench = await make_bench()
     queue = await bench.create("orders", policy=json.dumps(mine))
 
     await permissions.add(bench.engine, queue, "a", [OTHER], ["SendMessage"])
     policy = policy_of(bench, queue)
-    assert policy["Version"] == "2012-10-17"
+    assert (policy["Version"], policy["Id"]) == (version, "")
     assert [statement["Sid"] for statement in policy["Statement"]] == ["mine", "a"]
 
     await permissions.remove(bench.engine, queue, "a")
@@ -110,16 +112,17 @@ async def test_unknown_label_is_not_removed() -> None:
     with pytest.raises(InvalidParameterValue) as raised:
         await permissions.remove(bench.engine, queue, "a")
 
-    assert str(raised.value) == "Value a for parameter Label is invalid. Reason: can't find label."
+    assert str(raised.value) == "Value a for parameter Label is invalid. Reason: can't find label on existing policy."
 
 
 @pytest.mark.parametrize("label", ["a b", "a.b", "x" * 81, "ä", "a\n"])
-async def test_bad_label_is_refused(label: str) -> None:
+async def test_label_is_kept_as_it_is(label: str) -> None:
     bench = await make_bench()
     queue = await bench.create("orders")
 
-    with pytest.raises(InvalidParameterValue, match="for parameter Label is invalid"):
-        await permissions.add(bench.engine, queue, label, [OTHER], ["SendMessage"])
+    await permissions.add(bench.engine, queue, label, [OTHER], ["SendMessage"])
+
+    assert policy_of(bench, queue)["Statement"][0]["Sid"] == label
 
 
 async def test_missing_label_and_actions_are_named() -> None:
@@ -139,9 +142,9 @@ async def test_missing_label_and_actions_are_named() -> None:
     [
         ("RemovePermission", "Only the queue owner is allowed to invoke this action."),
         ("StartMessageMoveTask", "Only the queue owner is allowed to invoke this action."),
-        ("SendMessageBatch", "Please refer to the appropriate WSDL for a list of valid actions. "),
-        ("Send", "Please refer to the appropriate WSDL for a list of valid actions. "),
-        ("", "Please refer to the appropriate WSDL for a list of valid actions. "),
+        ("SendMessageBatch", "Please refer to the appropriate WSDL for a list of valid actions."),
+        ("Send", "Please refer to the appropriate WSDL for a list of valid actions."),
+        ("", "Please refer to the appropriate WSDL for a list of valid actions."),
     ],
 )
 async def test_action_that_can_not_be_granted_is_refused(action: str, reason: str) -> None:
@@ -164,7 +167,7 @@ async def test_eighth_action_is_over_the_limit() -> None:
     with pytest.raises(OverLimit) as raised:
         await permissions.add(bench.engine, queue, "eight", [OTHER], actions)
 
-    assert str(raised.value) == "8 Actions were found, maximum allowed is 7."
+    assert str(raised.value) == "8 Actions were found, maximum allowed is 7. "
 
 
 @pytest.mark.parametrize("accounts", [[], ["1"], [OTHER, "me"], ["1" * 13], ["\u0661" * 12]])

@@ -52,7 +52,7 @@ async def test_standard_names(name: str) -> None:
     assert (await create(bench, name)).name == name
 
 
-@pytest.mark.parametrize("name", ["", "x" * 81, "a.b", "ä", "a b", "orders.fifo", ".fifo", "a\n", "../etc"])
+@pytest.mark.parametrize("name", ["x" * 81, "a.b", "ä", "a b", "orders.fifo", ".fifo", "a\n", "../etc"])
 async def test_bad_standard_name_is_refused(name: str) -> None:
     bench = await make_bench()
 
@@ -60,6 +60,11 @@ async def test_bad_standard_name_is_refused(name: str) -> None:
         await create(bench, name)
 
     assert str(raised.value) == "Can only include alphanumeric characters, hyphens, or underscores. 1 to 80 in length"
+
+
+async def test_empty_name_is_refused() -> None:
+    with pytest.raises(InvalidParameterValue, match="Queue name cannot be empty"):
+        await create(await make_bench(), "")
 
 
 async def test_fifo_suffix_counts_to_the_length() -> None:
@@ -173,15 +178,20 @@ async def test_queue_is_created_without_its_cache() -> None:
     assert (await bench.cache.state(shard_of(queue))).residency is Residency.ABSENT
 
 
+NOT_ADMITTED = (
+    "The value for the dead-letter queue's RedriveAllowPolicy attribute prevents you from completing this request."
+)
+
+
 @pytest.mark.parametrize(
     ("target", "reason"),
     [
         (arn("nowhere"), "Dead letter target does not exist."),
         (arn("dead", account="111111111111"), "Dead-letter target owner should be same as the source."),
         (arn("dead", region="eu-west-1"), "Dead-letter target must be in same region as the source."),
-        (arn("dead.fifo"), "Dead-letter queue must be same type of queue as the source."),
-        (arn("closed"), "The dead-letter target's RedriveAllowPolicy does not allow this queue."),
-        (arn("others"), "The dead-letter target's RedriveAllowPolicy does not allow this queue."),
+        (arn("dead.fifo"), "Dead-letter queue must be same type of queue as the source.."),
+        (arn("closed"), NOT_ADMITTED),
+        (arn("others"), NOT_ADMITTED),
         *((text, "Invalid value for deadLetterTargetArn.") for text in ("dead", arn("dead").replace(":aws:", ":cn:"))),
     ],
 )
@@ -195,7 +205,9 @@ async def test_dead_letter_queue_must_fit(target: str, reason: str) -> None:
     with pytest.raises(InvalidParameterValue) as raised:
         await create(bench, "orders", redrive=Redrive(target, 3))
 
-    value = f'{{"deadLetterTargetArn":"{target}","maxReceiveCount":"3"}}'
+    value = f'{{"deadLetterTargetArn":"{target}","maxReceiveCount":3}}'
+    if reason == NOT_ADMITTED:
+        value = f"RedrivePolicy(maxReceiveCount=3, deadLetterTargetArn={target})"
     assert str(raised.value) == f"Value {value} for parameter RedrivePolicy is invalid. Reason: {reason}"
 
 
