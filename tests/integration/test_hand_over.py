@@ -89,7 +89,7 @@ def test_pools_shards_topics_move_tasks_and_users_go_on(start_pair):
     pool, shards, topics, kept = write_pool(first, "pool"), write_shards(first), write_topics(first), write_kept(first)
     bodies = [str(number) for number in range(10)]
     first.call("CreateQueue", QueueName="failed")
-    redrive = json.dumps({"deadLetterTargetArn": ARN + "failed"})
+    redrive = json.dumps({"deadLetterTargetArn": ARN + "failed", "maxReceiveCount": 10})
     first.call("CreateQueue", QueueName="jobs", Attributes={"RedrivePolicy": redrive})
     send(first, "failed", bodies)
     browser = Browser(first)
@@ -137,7 +137,7 @@ def test_first_calls_after_a_takeover_are_right_while_the_cache_is_still_being_f
         handles[queue] = first.receive(queue)[0]["ReceiptHandle"]
         send(first, queue, ["late"], DelaySeconds=900)
         send(first, queue, bodies)
-    redrive = json.dumps({"deadLetterTargetArn": ARN + "moved"})
+    redrive = json.dumps({"deadLetterTargetArn": ARN + "moved", "maxReceiveCount": 10})
     first.call("CreateQueue", QueueName="target", Attributes={"RedrivePolicy": redrive})
     fifo = {"FifoQueue": "true", "ContentBasedDeduplication": "true", "VisibilityTimeout": "3600"}
     first.call("CreateQueue", QueueName="ordered.fifo", Attributes=fifo)

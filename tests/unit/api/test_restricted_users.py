@@ -114,7 +114,7 @@ async def test_no_second_queue_is_reached_through_an_allowed_one(mode):
     imported = members(await shop.world.call("shop", "ImportMessages", QueueUrl=DEAD_URL, Entries=forged))
     assert "orders-later" in imported["Failed"]["Message"]
     to_dead = {"TopicArn": TOPIC, "Protocol": "sqs", "Endpoint": DEAD_ARN}
-    dead_letters = {"RedrivePolicy": json.dumps({"deadLetterTargetArn": ARN, "maxReceiveCount": 3})}
+    dead_letters = {"RedrivePolicy": json.dumps({"deadLetterTargetArn": ARN})}
     assert ARN in await shop.refusal("Subscribe", "sns", **to_dead, Attributes=dead_letters)
     members(await shop.world.call("alice", "DeleteQueue", QueueUrl=URL))
     assert ARN in await shop.refusal("PeekKeptCopies", **on_copies)
