@@ -106,7 +106,8 @@ CASES = [
         "OverLimit",
         status=403,
     ),
-    Meaning("unknown label", "RemovePermission", {"QueueUrl": STANDARD, "Label": "l"}, INVALID, "can't find label."),
+    Meaning("no queue name", "CreateQueue", {}, INVALID, "Must specify a queue name."),
+    Meaning("unknown label", "RemovePermission", {"QueueUrl": STANDARD, "Label": "l"}, INVALID, "can't find label on"),
     Meaning(
         "task of no queue",
         "StartMessageMoveTask",

@@ -26,7 +26,10 @@ MEMBERS: dict[str, Any] = {
     "MessageSystemAttributes": {"AWSTraceHeader": TEXT},
     "AttributeNames": ["All"],
     "MessageAttributeNames": ["All", "a.*"],
-    "Attributes": {"VisibilityTimeout": "10", "RedrivePolicy": f'{{"deadLetterTargetArn":"{ARN}","maxReceiveCount":3}}'},
+    "Attributes": {
+        "VisibilityTimeout": "10",
+        "RedrivePolicy": f'{{"deadLetterTargetArn":"{ARN}","maxReceiveCount":3}}',
+    },
     "tags": {"k": "v"},
     "Tags": {"k": "v"},
     "TagKeys": ["k"],

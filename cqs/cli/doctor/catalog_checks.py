@@ -12,7 +12,7 @@ from cqs.errors import AccessDenied
 from cqs.model.identity import Mode
 from cqs.model.options.pause_end import describe_pause
 from cqs.model.options.tag_names import describe_unused_tags
-from cqs.model.queue import QueueName, RedriveAllow, Queue, QueueName, name_of_arn
+from cqs.model.queue import Queue, QueueName, RedriveAllow, name_of_arn
 from cqs.service.dead_letter_retention import list_early_expiries
 from cqs.service.topics import problems
 from cqs.service.webhooks import urls

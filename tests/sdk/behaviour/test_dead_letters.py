@@ -147,7 +147,7 @@ def test_bad_maximum_is_refused(sqs: Any, new_queue: NewQueue, count: object) ->
 
 @pytest.mark.parametrize("policy", ["{", "[]", "{}", '{"maxReceiveCount": 3}', '{"deadLetterTargetArn": "x", "y": 1}'])
 def test_malformed_policy_is_refused(sqs: Any, new_queue: NewQueue, policy: str) -> None:
-    with refused("InvalidParameterValue", "RedrivePolicy"):
+    with refused("InvalidAttributeValue" if policy in ("{", "[]") else "InvalidParameterValue", "RedrivePolicy"):
         new_queue(RedrivePolicy=policy)
 
 

@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from cqs.api.attributes import sort_for_checking, NAMES, expand_names, needs_counts, parse_changes, read
+from cqs.api.attributes import NAMES, expand_names, needs_counts, parse_changes, read, sort_for_checking
 from cqs.cache.interface import Counts
 from cqs.errors import InvalidAttributeName, InvalidAttributeValue, InvalidParameterValue
 from cqs.model.options.table import ATTRIBUTES

@@ -60,7 +60,9 @@ def test_required_members_are_those_of_aws(shape: type[Shape]) -> None:
     required = {name for name, field in fields_of(shape).items() if field.required}
     theirs = set(MODEL.shape_for(shape.__name__).required_members)
 
-    if shape.__name__.endswith(("Request", "RequestEntry")):
+    if shape.__name__ == "CreateQueueRequest":
+        assert (required, theirs) == (set(), {"QueueName"}), "the action demands it, with an error of its own"
+    elif shape.__name__.endswith(("Request", "RequestEntry")):
         assert required == theirs
     elif shape.__name__ == "MessageAttributeValue":
         assert (required, theirs) == (set(), {"DataType"}), "as on AWS, it is demanded entry by entry, after decoding"

@@ -89,7 +89,7 @@ def command(
 
 
 def _add_missing_tags(session: Session, url: str, tags: Mapping[str, str]) -> None:
-    """Gives the queue the tags that it lacks, since CreateQueue never changes those of an existing queue. It replaces no
+    """Gives the queue the tags that it lacks, since CreateQueue changes none of an existing queue. It replaces no
     value, and so adds nothing if it may not read them. A refusal is only a warning."""
     stored, advice = None, f"`cqs set {name_of_url(url)} --tag`"
     try:
