@@ -65,6 +65,6 @@ def translate_sns_input(context: Context, given: Shape) -> Shape:
             changes[name] = translate_arn(context, arn)
     if attributes := getattr(given, "attributes", None):
         changes["attributes"] = translate_attributes(context, attributes)
-    if name := getattr(given, "attribute_name", ""):
-        changes["attribute_value"] = translate_attributes(context, {name: getattr(given, "attribute_value", "")})[name]
+    if (name := getattr(given, "attribute_name", "")) and (value := getattr(given, "attribute_value", "")):
+        changes["attribute_value"] = translate_attributes(context, {name: value})[name]
     return msgspec.structs.replace(given, **changes) if changes else given

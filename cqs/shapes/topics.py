@@ -163,7 +163,7 @@ class SetSubscriptionAttributesInput(SnsShape, frozen=True, kw_only=True):
 
     subscription_arn: str
     attribute_name: str
-    attribute_value: str = ""
+    attribute_value: str | None = None
 
 
 class MessageAttributeValue(SnsShape, frozen=True, kw_only=True):

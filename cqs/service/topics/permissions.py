@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 
 from cqs.auth.topics import TOPIC_GRANTS
-from cqs.errors import InvalidParameter, NotFound
+from cqs.errors import InvalidParameter
 from cqs.model import limits
 from cqs.model.identity import ACCOUNT_ID
 from cqs.model.topic import Topic
@@ -38,7 +38,7 @@ def read_policy(topic: Topic) -> str:
 
 
 async def add(engine: Engine, topic: Topic, label: str, accounts: Sequence[str], actions: Sequence[str]) -> None:
-    """Allows the accounts these actions, under the label. Raises as `topics.set_attributes`."""
+    """Allows the accounts these actions, under the label. Idempotent. Raises as `topics.set_attributes`."""
     if not limits.PERMISSION_LABEL.fullmatch(label):
         raise InvalidParameter("Label")
     if not accounts or not all(map(ACCOUNT_ID.fullmatch, accounts)):
@@ -54,6 +54,8 @@ async def add(engine: Engine, topic: Topic, label: str, accounts: Sequence[str],
     }
 
     def change(statements: _Statements) -> _Statements:
+        if statement in statements:
+            return statements
         if any(one.get("Sid") == label for one in statements):
             raise InvalidParameter("Statement already exists")
         return [*statements, statement]
@@ -62,22 +64,17 @@ async def add(engine: Engine, topic: Topic, label: str, accounts: Sequence[str],
 
 
 async def remove(engine: Engine, topic: Topic, label: str) -> None:
-    """Removes the statement with this label; without statements the policy is the default again. Raises NotFound if
-    there is none, and as `add`."""
-
-    def change(statements: _Statements) -> _Statements:
-        kept = [one for one in statements if one.get("Sid") != label]
-        if len(kept) == len(statements):
-            raise NotFound("Statement")
-        return kept
-
-    await _edit(engine, topic, change)
+    """Removes the statement with this label, if there is one; without statements the policy is the default again.
+    Raises as `add`."""
+    await _edit(engine, topic, lambda statements: [one for one in statements if one.get("Sid") != label])
 
 
 async def _edit(engine: Engine, topic: Topic, change: Callable[[_Statements], _Statements]) -> None:
     def change_policy(current: Topic) -> Topic:
         policy = msgspec.json.decode(read_policy(current))
-        statements = change(policy["Statement"] if isinstance(policy["Statement"], list) else [policy["Statement"]])
+        before = policy["Statement"] if isinstance(policy["Statement"], list) else [policy["Statement"]]
+        if (statements := change(before)) == before:
+            return current
         text = msgspec.json.encode({**policy, "Statement": statements}).decode() if statements else ""
         return rules.change_topic(current, {"Policy": text})
 

@@ -20,6 +20,12 @@ from cqs.service.webhooks import policy as delivery_policy
 TEXT_MAX = 2_048
 """The most characters of an attribute that is stored but has no effect."""
 FIFO_RULE = "FifoTopic can only be set when a topic is created"
+NOT_RAW = "Delivery protocol [{}] does not support raw message delivery."
+BAD_TAG = "Tags Reason: The given tag(s) contain invalid characters"
+NO_TARGET = "Missing deadLetterTargetArn attribute"
+_NO_JSON = "Policy Error: null"
+"""SNS's text for an access policy that is no JSON, which even CreateTopic does not blame on its attributes."""
+DISPLAY_NAME_MAX = 100
 _Check = Callable[[str, str], str]
 """Takes an attribute's name and value. Returns the value to keep, "" for none; raises ValueError with the reason,
 or InvalidParameter with SNS's whole text."""
@@ -42,6 +48,8 @@ def parse_arn(arn: str, parameter: str = "TopicArn") -> TopicName:
         return TopicName(account, name)
     if parameter == "TargetArn" and name.startswith("endpoint/"):
         raise InvalidParameter("TargetArn Reason: No endpoint found for the target arn specified")
+    if parameter == "ResourceArn" and _UUID.fullmatch(name.partition(":")[2]):
+        raise InvalidParameter("The given ARN is not supported by tagging operations", "Only topics have tags.")
     raise InvalidTopicName if parameter == "TopicArn" else InvalidParameter(parameter)
 
 
@@ -53,6 +61,11 @@ def parse_subscription_arn(arn: str) -> tuple[str, str]:
         raise InvalidParameter("SubscriptionId")
     parse_arn(topic_arn, "SubscriptionArn")
     return topic_arn, subscription_id
+
+
+def read_is_fifo(attributes: Mapping[str, str]) -> bool:
+    """Returns whether the attributes of a new topic make it a FIFO topic."""
+    return bool(_merge({}, {"FifoTopic": attributes.get("FifoTopic", "")}, _TOPIC))
 
 
 def check_name(name: str, *, is_fifo: bool) -> None:
@@ -69,8 +82,11 @@ def check_tags(tags: Mapping[str, str]) -> None:
             raise InvalidParameter(
                 f"Tags Reason: A key has 1 to {limits.TAG_KEY_MAX} characters, a value at most {limits.TAG_VALUE_MAX}"
             )
-        if key.lower().startswith("aws:") or limits.BAD_CHARACTER.search(key + value):
-            raise InvalidParameter("Tags Reason: A tag has invalid characters, or the reserved prefix aws:")
+        if key.lower().startswith("aws:"):
+            reason = "Tags Reason: Caller is an end user and not allowed to mutate system tags"
+            raise InvalidParameter(reason, "The prefix aws: is reserved.")
+        if limits.BAD_CHARACTER.search(key + value):
+            raise InvalidParameter(BAD_TAG)
 
 
 def check_endpoint(topic: Topic, arn: str) -> None:
@@ -126,6 +142,8 @@ def blame_attributes() -> Iterator[None]:
     try:
         yield
     except InvalidParameter as error:
+        if error.reason == _NO_JSON:
+            raise
         reason = f"Unknown attribute {error.name}" if isinstance(error, InvalidSnsAttributeName) else error.reason
         raise InvalidParameter(f"Attributes Reason: {reason}", "" if error.hint == reason else error.hint) from error
 
@@ -159,9 +177,10 @@ def _merge(old: Mapping[str, str], changes: Mapping[str, str], checks: Mapping[s
 
 
 def _check_text(name: str, value: str) -> str:
-    length_max = 100 if name == "DisplayName" else TEXT_MAX
-    if len(value) > length_max:
-        raise ValueError(f"Its length can be at most {length_max}")
+    if name == "DisplayName" and len(value) > DISPLAY_NAME_MAX:
+        raise InvalidParameter(name, f"Its length can be at most {DISPLAY_NAME_MAX}.")
+    if len(value) > TEXT_MAX:
+        raise ValueError(f"Its length can be at most {TEXT_MAX}")
     return value
 
 
@@ -222,9 +241,22 @@ def _check_document(check: Callable[[str], None]) -> _Check:
     return check_object
 
 
+def _check_policy(_: str, value: str) -> str:
+    if len(value.encode()) > limits.TOPIC_POLICY_SIZE_MAX:
+        raise InvalidParameter("Policy is too large", f"It can have at most {limits.TOPIC_POLICY_SIZE_MAX} bytes.")
+    try:
+        _read_object(value)
+    except ValueError as error:
+        raise InvalidParameter(_NO_JSON, str(error)) from error
+    policy_parser.check_grammar(value)
+    return value
+
+
 def _check_redrive(_: str, value: str) -> str:
     members = _read_object(value)
     arn = members.get("deadLetterTargetArn")
+    if members and arn is None:
+        raise ValueError(NO_TARGET)
     if members and not (isinstance(arn, str) and limits.QUEUE_ARN.fullmatch(arn)):
         is_other_service = isinstance(arn, str) and re.match(r"arn:[^:]*:(?!sqs:)([^:]*:){3}", arn)
         raise ValueError(f"deadLetterTargetArn {'must be a SQS queue' if is_other_service else 'is an invalid arn'}")
@@ -243,7 +275,7 @@ _FEEDBACK = ("HTTP", "Firehose", "Lambda", "Application", "SQS")
 _check_rate = _bound(0, 100, reason="{} value provided is not an integer between {}-{}")
 _TOPIC: Mapping[str, _Check] = {
     "DisplayName": _check_text,
-    "Policy": _check_document(policy_parser.check_grammar),
+    "Policy": _check_policy,
     "DeliveryPolicy": _check_document(delivery_policy.check_topic_policy),
     "MaximumMessageSize": _bound(
         limits.MESSAGE_SIZE_SETTING_MIN, limits.MESSAGE_SIZE_MAX, reason="{} is not an integer between {} and {} bytes"

@@ -18,6 +18,8 @@ from cqs.service.topics import rules, topics
 from cqs.service.webhooks import backlog, passwords, urls
 
 _NOT_SERVED = ("sms", "application", "lambda", "firehose")
+_FUNCTION_ARN = re.compile(r"arn:[a-z-]+:lambda:[^:]*:[0-9]{12}:function:.+")
+_PHONE_NUMBER = re.compile(r"\+?[0-9]+([./-][0-9]+)*")
 _EMAIL = re.compile(r"[^@:\s\x00-\x1f\x7f-\x9f]{1,64}@[\w.-]{1,253}")
 
 
@@ -36,6 +38,12 @@ def draft(
     host that the server may not call."""
     subscription_id = str(UUID(int=engine.rng.getrandbits(128), version=4))
     blank = Subscription(id=subscription_id, owner=caller.account, principal=caller.arn, endpoint=endpoint)
+    if protocol.lower() not in (SQS, *WEBHOOK_PROTOCOLS, *EMAIL_PROTOCOLS, *_NOT_SERVED):
+        raise InvalidParameter(f"Amazon SNS does not support this protocol string: {protocol[:100]}")
+    if not endpoint:
+        raise InvalidParameter("Endpoint")
+    if (protocol := protocol.lower()) in _NOT_SERVED:
+        raise _explain_unserved(protocol, endpoint, attributes)
     if protocol == SQS:
         rules.check_endpoint(topic, endpoint)
     else:
@@ -44,12 +52,22 @@ def draft(
         return rules.change_subscription(topic, blank, attributes)
 
 
+def _explain_unserved(protocol: str, endpoint: str, attributes: Mapping[str, str]) -> InvalidParameter:
+    """Returns the refusal of a protocol that only SNS delivers to: SNS's own, if it has one for this input."""
+    served = f"This server delivers to sqs, http and https only, not {protocol}"
+    if protocol == "sms" and not _PHONE_NUMBER.fullmatch(endpoint):
+        error = InvalidParameter(f"Invalid SMS endpoint: {endpoint[:100]}", served)
+        error.args = (error.reason,)  # This text of SNS lacks the usual prefix.
+        return error
+    if protocol == "lambda" and not _FUNCTION_ARN.fullmatch(endpoint):
+        return InvalidParameter("Lambda endpoint ARN", served)
+    if protocol != "firehose" and "RawMessageDelivery" in attributes:
+        return InvalidParameter(f"Attributes Reason: {rules.NOT_RAW.format(protocol)}", served)
+    return InvalidParameter(f"Protocol Reason: {served}")
+
+
 def _draft_pending(engine: Engine, topic: Topic, given: Subscription) -> Subscription:
     protocol, pending = given.protocol, replace(given, is_pending=True, is_authenticated=False)
-    if protocol in _NOT_SERVED:
-        raise InvalidParameter(f"Protocol Reason: This server delivers to sqs, http and https only, not {protocol}")
-    if protocol not in (*WEBHOOK_PROTOCOLS, *EMAIL_PROTOCOLS):
-        raise InvalidParameter(f"Amazon SNS does not support this protocol string: {protocol[:100]}")
     if topic.is_fifo:
         raise InvalidParameter(f"Invalid protocol type: {protocol}")
     if protocol in EMAIL_PROTOCOLS:

@@ -22,7 +22,8 @@ async def create(
 ) -> Topic:
     """Returns the new topic, or the existing one of that name if it has the given attributes and tags, among others.
     `client_region` goes into a new topic's ARN, unless the server has a fixed region."""
-    is_fifo = attributes.get("FifoTopic", "").lower() == "true"
+    with rules.blame_attributes():
+        is_fifo = rules.read_is_fifo(attributes)
     rules.check_name(key.name, is_fifo=is_fifo)
     rules.check_tags(tags)
     blank = Topic(

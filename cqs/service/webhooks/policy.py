@@ -7,21 +7,27 @@ for those.
 """
 
 import re
+from collections.abc import Iterator
 from contextlib import suppress
 from functools import lru_cache
 from typing import Annotated, Any
 
 import msgspec
 from msgspec import Meta
-from msgspec.structs import asdict, replace
+from msgspec.structs import asdict, force_setattr, replace
 
 from cqs.model.topic import Subscription, Topic
 
 ATTRIBUTE = "DeliveryPolicy"
+RETRY_S_MAX = 3_600
+"""The longest time over which SNS spreads the retries of a message."""
 _Count = Annotated[int, Meta(ge=0, le=100)]
 _Seconds = Annotated[int, Meta(ge=1, le=3_600)]
 _BACKOFFS = ("linear", "arithmetic", "geometric", "exponential")
 _CONTENT_TYPE = re.compile(r"[\w.+-]{1,64}/[\w.+-]{1,64}(;[ -~]{0,100})?", re.ASCII)
+_TOPIC_CONTENT_TYPES = ("application/json", "text/plain")
+_OWN_PATH, _TOPIC_PATH = "healthyRetryPolicy", "http.defaultHealthyRetryPolicy"
+_OUT_OF_RANGE = re.compile(r"Expected `int` ([<>]= [0-9]+) - at `\$\.(.+)`")
 
 
 class Retries(msgspec.Struct, frozen=True, rename="camel"):
@@ -34,6 +40,10 @@ class Retries(msgspec.Struct, frozen=True, rename="camel"):
     num_no_delay_retries: _Count | None = None
     num_min_delay_retries: _Count | None = None
     backoff_function: str | None = None
+
+    def __post_init__(self) -> None:
+        if self.backoff_function and self.backoff_function.lower() in _BACKOFFS:
+            force_setattr(self, "backoff_function", self.backoff_function.lower())
 
 
 class Throttle(msgspec.Struct, frozen=True, rename="camel"):
@@ -101,6 +111,19 @@ def check_subscription_policy(text: str) -> None:
     _check_members(msgspec.json.decode(text), policy)
 
 
+def list_excesses(text: str, *, is_of_topic: bool) -> Iterator[str]:
+    """Yields the texts with which SNS refuses a policy that works here."""
+    policy = (_read_defaults(text) or _Defaults()).to_policy() if is_of_topic else _read_policy(text) or Policy()
+    if sum(_list_delays(policy.healthy_retry_policy or Retries())) > RETRY_S_MAX:
+        path = _TOPIC_PATH if is_of_topic else _OWN_PATH
+        yield f"{path}: Total policy retry time cannot be greater than {RETRY_S_MAX} seconds"
+    if is_of_topic and policy.content_type.partition(";")[0] not in _TOPIC_CONTENT_TYPES:
+        yield (
+            "http.defaultRequestPolicy: Content-Type set at the Topic DeliveryPolicy level can only be "
+            f"{' or '.join(_TOPIC_CONTENT_TYPES)}."
+        )
+
+
 def find_effective(topic: Topic, subscription: Subscription | None = None) -> Policy:
     """Returns the policy that applies to a subscription. Each part is the subscription's, else the topic's, else SNS's
     default."""
@@ -117,7 +140,8 @@ def describe_topic(topic: Topic) -> dict[str, str]:
     http = _Defaults(effective.healthy_retry_policy, effective.throttle_policy, is_forced, effective.request_policy)
     attributes = {f"Effective{ATTRIBUTE}": _encode(_TopicPolicy(http))}
     if given is not None:
-        attributes[ATTRIBUTE] = _encode(_TopicPolicy(replace(given, disable_subscription_overrides=is_forced)))
+        shown = _TopicPolicy(replace(given, disable_subscription_overrides=is_forced))
+        attributes[ATTRIBUTE] = _encode(_drop_nulls(msgspec.to_builtins(shown)))
     return attributes
 
 
@@ -156,16 +180,9 @@ def _fill(given: Retries) -> Retries:
 @lru_cache(256)
 def _list_delays(given: Retries) -> tuple[float, ...]:
     """Returns the delay before each retry, in four phases: no delay, the least, a back-off from the least to the most,
-    and the most. Raises ValueError."""
-    retries = _fill(given)
-    low, high, count, at_high, at_once, at_low, function = msgspec.structs.astuple(retries)
-    steps, function = count - at_once - at_low - at_high, function.lower()
-    if low > high:
-        raise ValueError("minDelayTarget must be less than or equal to maxDelayTarget")
-    if steps < 0:
-        raise ValueError(f"numRetries must be greater than or equal to {count - steps}")
-    if function not in _BACKOFFS:
-        raise ValueError(f"backoffFunction must be one of {', '.join(_BACKOFFS)}")
+    and the most."""
+    low, high, count, at_high, at_once, at_low, function = msgspec.structs.astuple(_fill(given))
+    steps = count - at_once - at_low - at_high
     backoff = [_interpolate(function, low, high, step, max(1, steps - 1)) for step in range(steps)]
     return (*[0] * at_once, *[low] * at_low, *backoff, *[high] * at_high)
 
@@ -193,18 +210,31 @@ def _read_policy(text: str) -> Policy | None:
 def _parse_defaults(text: str) -> _Defaults | None:
     defaults = _decode(text, _TopicPolicy).http
     if defaults is not None:
-        _check(defaults.to_policy())
+        _check(defaults.to_policy(), _TOPIC_PATH)
     return defaults
 
 
 def _parse_policy(text: str) -> Policy:
     policy = _decode(text, Policy)
-    _check(policy)
+    _check(policy, _OWN_PATH)
     return policy
 
 
-def _check(policy: Policy) -> None:
-    policy.find_delay_s(1)
+def _check(policy: Policy, path: str) -> None:
+    """Raises ValueError with SNS's text if the policy can't be followed. `path` names its retries in the JSON."""
+    low, high, count, *phases, function = msgspec.structs.astuple(_fill(policy.healthy_retry_policy or Retries()))
+    if low > high:
+        raise ValueError(f"{path}.maxDelayTarget must be greater than or equal to minDelayTarget")
+    if count < sum(phases):
+        raise ValueError(
+            f"{path}.numRetries must be greater than or equal to total of numMinDelayRetries, numNoDelayRetries and "
+            "numMaxDelayRetries"
+        )
+    if function not in _BACKOFFS:
+        raise ValueError(
+            f"Invalid JSON member value [{path}.backoffFunction]: the value [{function[:100]}] is not a valid backoff "
+            "function"
+        )
     if not _CONTENT_TYPE.fullmatch(policy.content_type):
         raise ValueError("headerContentType must be a media type such as application/json")
 
@@ -223,6 +253,8 @@ def _decode[T: msgspec.Struct](text: str, kind: type[T]) -> T:
     try:
         return msgspec.json.decode(text, type=kind)
     except (msgspec.DecodeError, RecursionError) as error:
+        if found := _OUT_OF_RANGE.fullmatch(str(error)):
+            raise ValueError(f"{found[2]} must be {found[1].replace('<=', 'less than or equal to')}") from error
         raise ValueError(str(error).replace("`$.", "`")) from error
 
 
@@ -230,5 +262,10 @@ def _overlay[T: msgspec.Struct](base: T, given: T) -> T:
     return replace(base, **{name: value for name, value in asdict(given).items() if value is not None})
 
 
-def _encode(policy: msgspec.Struct) -> str:
+def _drop_nulls(members: dict[str, Any]) -> dict[str, Any]:
+    given = ((name, one) for name, one in members.items() if one is not None)
+    return {name: _drop_nulls(one) if isinstance(one, dict) else one for name, one in given}
+
+
+def _encode(policy: object) -> str:
     return msgspec.json.encode(policy).decode()

@@ -1,13 +1,16 @@
-"""Finds and authorizes the topic that a request names, and splits the results of SNS's listings into pages."""
+"""Finds and authorizes the topic that a request names, refuses what only SNS refuses, and splits the results of SNS's
+listings into pages."""
 
 from base64 import urlsafe_b64decode, urlsafe_b64encode
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from cqs.api.context import Context
+from cqs.api.request import is_from_command
 from cqs.auth.topics import authorize
 from cqs.errors import InvalidParameter, NotFound
 from cqs.model import limits
-from cqs.service.topics import rules
+from cqs.service.topics import portability, rules
+from cqs.service.topics.portability import Fault
 from cqs.service.topics.registry import CompiledTopic
 
 
@@ -23,9 +26,17 @@ async def find_topic(context: Context, arn: str, parameter: str = "TopicArn") ->
     return compiled
 
 
-def take_page[T](by_arn: Mapping[str, T], token: str) -> tuple[list[T], str]:
+def check_faults(context: Context, name: str, faults: Iterable[Fault] = (), features: Iterable[Fault] = ()) -> None:
+    """Refuses or logs the faults of a call on the topic of this name. `features` are no faults in a `cqs` command.
+    Raises InvalidParameter."""
+    is_command = is_from_command(context.head)
+    portability.check(context.engine.tuning, name, faults if is_command else [*faults, *features], is_command=is_command)
+
+
+def take_page[T](by_arn: Mapping[str, T], token: str, *, ends_empty: bool = False) -> tuple[list[T], str]:
     """Returns a page in the order of the ARNs, and the next one's token, "" if there is none. A token is the last ARN
-    shown, so changes between two pages make nothing else appear twice or be skipped. Raises InvalidParameter."""
+    shown, so changes between two pages make nothing else appear twice or be skipped. With `ends_empty`, only an empty
+    page has no token. Raises InvalidParameter."""
     try:
         after = urlsafe_b64decode(token).decode()
     except ValueError as error:
@@ -34,4 +45,5 @@ def take_page[T](by_arn: Mapping[str, T], token: str) -> tuple[list[T], str]:
         raise InvalidParameter("NextToken")
     arns = sorted(arn for arn in by_arn if arn > after)
     shown = arns[: limits.TOPIC_PAGE]
-    return [by_arn[arn] for arn in shown], urlsafe_b64encode(shown[-1].encode()).decode() if arns != shown else ""
+    has_next = bool(shown) if ends_empty else arns != shown
+    return [by_arn[arn] for arn in shown], urlsafe_b64encode(shown[-1].encode()).decode() if has_next else ""

@@ -1,10 +1,10 @@
 """The actions on subscriptions. A subscription belongs to the account that made it; the topic's account may also read
 and end it."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 
-from cqs.api.actions.sns.lookup import find_topic, take_page
+from cqs.api.actions.sns.lookup import check_faults, find_topic, take_page
 from cqs.api.auth.access import read_key
 from cqs.api.context import Context
 from cqs.auth.restrictions import is_allowed
@@ -21,16 +21,15 @@ async def subscribe(context: Context, request: shapes.SubscribeInput) -> shapes.
     if context.access.mode is not Mode.OPEN:
         endpoint = await subscriptions.resolve_endpoint(context.engine, request.endpoint)
         context.add_circumstances()
-        context.caller = attach_subscriber(context.caller, request.protocol, endpoint)
+        context.caller = attach_subscriber(context.caller, request.protocol.lower(), endpoint)
     topic = (await find_topic(context, request.topic_arn)).topic
     new = subscriptions.draft(
         context.engine, topic, context.caller, request.endpoint, request.attributes, request.protocol
     )
     await _authorize_queues(context, new)
-    if not new.is_queue:
-        faults = portability.list_subscription_faults(new, subscriptions.find_same(context.engine.key_ring, topic, new))
+    if request.attributes:
         with rules.blame_attributes():
-            portability.check(context.engine.tuning, topic.name, faults)
+            _check(context, topic, new, request.attributes, subscriptions.find_same(context.engine.key_ring, topic, new))
     subscription = await subscriptions.subscribe(context.engine, topic, new)
     await confirmation.request(context.engine, topic, subscription, context.base_urls.of(context.head))
     returns_arn = request.return_subscription_arn or not subscription.is_pending
@@ -61,6 +60,8 @@ async def unsubscribe(context: Context, request: shapes.UnsubscribeInput) -> Non
     here."""
     with suppress(NotFound):
         topic, subscription = await _find(context, request.subscription_arn, may_be_cancelled=not _is_visit(context))
+        if subscription.is_pending and not subscription.is_cancelled:
+            check_faults(context, topic.name, features=[portability.PENDING])
         if not (_is_visit(context) and subscription.is_webhook) or subscription.is_pending:
             await subscriptions.unsubscribe(context.engine, topic, subscription.id)
         elif subscription.is_authenticated:
@@ -74,7 +75,8 @@ async def list_subscriptions(
 ) -> shapes.ListSubscriptionsResponse:
     authorize_role(context.access.mode, context.caller, context.action)
     everything = ((topic, one) for topic in await topics.list_all(context.engine) for one in topic.subscriptions)
-    return _list(((topic, one) for topic, one in everything if one.owner == context.caller.account), request.next_token)
+    own = ((topic, one) for topic, one in everything if one.owner == context.caller.account)
+    return _list(own, request.next_token, ends_empty=True)
 
 
 async def list_subscriptions_by_topic(
@@ -115,11 +117,19 @@ async def get_subscription_attributes(
 
 async def set_subscription_attributes(context: Context, request: shapes.SetSubscriptionAttributesInput) -> None:
     topic, subscription = await _find(context, request.subscription_arn)
-    changes = {request.attribute_name: request.attribute_value}
+    changes = {request.attribute_name: request.attribute_value or ""}
     changed = rules.change_subscription(topic, subscription, changes)
     await _authorize_queues(context, changed)
-    portability.check(context.engine.tuning, topic.name, portability.list_subscription_faults(changed, subscription))
+    if request.attribute_value is not None:
+        _check(context, topic, changed, changes, subscription)
     await subscriptions.set_attributes(context.engine, topic, subscription.id, changes)
+
+
+def _check(
+    context: Context, topic: Topic, new: Subscription, changes: Mapping[str, str], stored: Subscription | None
+) -> None:
+    faults = portability.list_subscription_faults(new.protocol, changes, stored)
+    check_faults(context, topic.name, faults, portability.list_subscription_features(changes, stored))
 
 
 def _is_visit(context: Context) -> bool:
@@ -155,8 +165,9 @@ async def _authorize_queues(context: Context, subscription: Subscription) -> Non
         await context.authorize_named("SendMessage", arn)
 
 
-def _list(found: Iterable[tuple[Topic, Subscription]], token: str) -> shapes.ListSubscriptionsResponse:
-    page, token = take_page({topic.build_arn(one): (topic, one) for topic, one in found if not one.is_cancelled}, token)
+def _list(found: Iterable[tuple[Topic, Subscription]], token: str, *, ends_empty: bool = False) -> shapes.ListSubscriptionsResponse:
+    by_arn = {topic.build_arn(one): (topic, one) for topic, one in found if not one.is_cancelled}
+    page, token = take_page(by_arn, token, ends_empty=ends_empty)
     listed = [
         shapes.Subscription(
             subscription_arn="PendingConfirmation" if one.is_pending else topic.build_arn(one),

@@ -1,18 +1,22 @@
 """The actions on a topic itself. They raise what `lookup.find_topic` and `cqs.service.topics.topics` raise."""
 
-from collections.abc import Iterable
 from contextlib import suppress
 
-from cqs.api.actions.sns.lookup import find_topic, take_page
+from cqs.api.actions.sns.lookup import check_faults, find_topic, take_page
 from cqs.api.context import Context
+from cqs.api.errors import ValidationError
 from cqs.auth.restrictions import authorize_adding, authorize_identity, authorize_policy, authorize_removing
 from cqs.auth.topics import authorize_role
 from cqs.errors import InvalidParameter, InvalidSnsAttributeName, NotFound, ResourceNotFound
+from cqs.model import limits
 from cqs.model.options.tag_names import UNFINISHED
 from cqs.model.topic import Topic, TopicName
 from cqs.service.topics import permissions, portability, rules, topics
 from cqs.service.webhooks import policy
 from cqs.shapes import topics as shapes
+
+RESOURCE_ARN_MAX = 1_011
+_AT_MOST, _AT_LEAST = (f"Member must have length {side} than or equal to {{}}" for side in ("less", "greater"))
 
 
 async def create_topic(context: Context, request: shapes.CreateTopicInput) -> shapes.CreateTopicResponse:
@@ -29,9 +33,10 @@ async def create_topic(context: Context, request: shapes.CreateTopicInput) -> sh
             authorize_policy(context.caller, arn, "", attributes.get("Policy", ""))
     tags = _parse_tags(request.tags)
     if existing is None and not _is_exempt(context, tags):
-        _check(context, key.name, portability.list_tag_faults(tags, {}))
+        check_faults(context, key.name, portability.list_tag_faults(tags, {}))
+        faults = portability.list_policy_faults(attributes.get("Policy", ""), "")
         with rules.blame_attributes():
-            _check(context, key.name, portability.list_policy_faults(attributes.get("Policy", ""), ""))
+            check_faults(context, key.name, faults, portability.list_topic_features(attributes, None))
     topic = await topics.create(context.engine, key, attributes, tags, context.read_region())
     return shapes.CreateTopicResponse(topic_arn=topic.arn)
 
@@ -72,25 +77,31 @@ async def get_topic_attributes(
 async def set_topic_attributes(context: Context, request: shapes.SetTopicAttributesInput) -> None:
     topic = (await find_topic(context, request.topic_arn)).topic
     if request.attribute_name == "FifoTopic":
+        if topic.is_fifo:
+            raise InvalidParameter("FifoTopic: Modifying topic type is not supported")
         raise InvalidSnsAttributeName("FifoTopic", rules.FIFO_RULE)
     if request.attribute_name == "Policy":
         authorize_policy(context.caller, topic.arn, permissions.read_policy(topic), request.attribute_value)
         if not _is_exempt(context, topic.tags):
             faults = portability.list_policy_faults(request.attribute_value, permissions.read_policy(topic))
-            _check(context, topic.name, faults)
-    await topics.set_attributes(context.engine, topic, {request.attribute_name: request.attribute_value})
+            check_faults(context, topic.name, faults)
+    changes = {request.attribute_name: request.attribute_value}
+    check_faults(context, topic.name, features=portability.list_topic_features(changes, topic))
+    await topics.set_attributes(context.engine, topic, changes)
 
 
 async def tag_resource(context: Context, request: shapes.TagResourceRequest) -> shapes.EmptyResponse:
-    topic, tags = await _find_resource(context, request.resource_arn), _parse_tags(request.tags)
-    _check(context, topic.name, portability.list_tag_faults(tags, topic.tags))
+    tags, topic = _parse_tags(request.tags), await _find_resource(context, request.resource_arn)
+    check_faults(context, topic.name, portability.list_tag_faults(tags, topic.tags))
     await topics.tag(context.engine, topic, tags)
     return shapes.EmptyResponse()
 
 
 async def untag_resource(context: Context, request: shapes.UntagResourceRequest) -> shapes.EmptyResponse:
+    if not all(1 <= len(key) <= limits.TAG_KEY_MAX for key in request.tag_keys):
+        rule = f"Member must satisfy constraint: [{_AT_MOST.format(limits.TAG_KEY_MAX)}, {_AT_LEAST.format(1)}]"
+        raise _build_violation(f"[{', '.join(request.tag_keys)}]", "tagKeys", rule)
     topic = await _find_resource(context, request.resource_arn)
-    _check(context, topic.name, portability.list_key_faults(request.tag_keys))
     await topics.untag(context.engine, topic, set(request.tag_keys))
     return shapes.EmptyResponse()
 
@@ -115,14 +126,22 @@ async def remove_permission(context: Context, request: shapes.RemovePermissionIn
 
 
 async def _find_resource(context: Context, arn: str) -> Topic:
+    _check_length(arn, "resourceArn", 1, RESOURCE_ARN_MAX)
     try:
         return (await find_topic(context, arn, "ResourceArn")).topic
     except NotFound as error:
         raise ResourceNotFound("Resource does not exist") from error
 
 
-def _check(context: Context, topic_name: str, faults: Iterable[portability.Fault]) -> None:
-    portability.check(context.engine.tuning, topic_name, faults)
+def _check_length(value: str, member: str, low: int, high: int) -> None:
+    if not low <= len(value) <= high:
+        raise _build_violation(value, member, _AT_LEAST.format(low) if len(value) < low else _AT_MOST.format(high))
+
+
+def _build_violation(value: str, member: str, rule: str) -> ValidationError:
+    return ValidationError(
+        f"1 validation error detected: Value '{value}' at '{member}' failed to satisfy constraint: {rule}"
+    )
 
 
 def _is_exempt(context: Context, tags: dict[str, str]) -> bool:
@@ -131,6 +150,9 @@ def _is_exempt(context: Context, tags: dict[str, str]) -> bool:
 
 
 def _parse_tags(tags: list[shapes.Tag]) -> dict[str, str]:
+    for number, tag in enumerate(tags, 1):
+        _check_length(tag.key, f"tags.{number}.member.key", 1, limits.TAG_KEY_MAX)
+        _check_length(tag.value, f"tags.{number}.member.value", 0, limits.TAG_VALUE_MAX)
     parsed = {tag.key: tag.value for tag in tags}
     if len(parsed) < len(tags):
         raise InvalidParameter("Duplicated keys are not allowed.")
