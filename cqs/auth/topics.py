@@ -37,8 +37,8 @@ _LOGIN = re.compile(r"^(https?://)[^/?#]*@")
 
 def attach_subscriber(caller: Caller, protocol: str, endpoint: str) -> Caller:
     """Returns the caller with the keys sns:Protocol and sns:Endpoint. A URL loses its login, which could disguise its
-    host."""
-    endpoint = _LOGIN.sub(r"\1", endpoint)
+    host, and the protocol its capitals."""
+    protocol, endpoint = protocol.lower(), _LOGIN.sub(r"\1", endpoint)
     return replace(caller, circumstances=replace(caller.circumstances, protocol=protocol, endpoint=endpoint))
 
 

@@ -26,6 +26,8 @@ def encode_members(action: str, members: Mapping[str, object]) -> bytes:
 def build_request(settings: Settings, body: bytes, unsigned: str) -> bytes:
     """Returns the HTTP request for a form. `unsigned` has further header lines."""
     headers = {"Host": settings.authority, "Content-Type": "application/x-www-form-urlencoded"}
+    if not settings.auto_create:
+        headers["X-CQS-Auto-Create"] = "false"
     return build_post(settings, "sns", headers, body, unsigned)
 
 

@@ -21,6 +21,7 @@ from cqs.auth.topics import TOPIC_GRANTS
 from cqs.errors import InvalidParameter
 from cqs.model import limits
 from cqs.model.filters import documents
+from cqs.model.filters import parser as filter_parser
 from cqs.model.topic import EMAIL_PROTOCOLS, Subscription, Topic
 from cqs.service.engine import Tuning
 from cqs.service.topics import rules
@@ -38,6 +39,7 @@ _BAD_IN_TAG = re.compile(r"(?![\w\s.:/=+@-])[\x00-\x7f]")
 known."""
 WARNINGS_MAX = 10
 _BY_FILE = "Set it in the configuration file"
+_BY_COMMAND = f"{_BY_FILE} or with a `cqs topic` command"
 _log = structlog.get_logger("cqs.topics")
 
 
@@ -116,6 +118,11 @@ def list_topic_features(changes: Mapping[str, str], stored: Topic | None) -> Ite
 def list_subscription_features(changes: Mapping[str, str], stored: Subscription | None) -> Iterator[Fault]:
     """Yields the faults of `list_topic_features` for a subscription, whose changes `rules` has checked."""
     yield from _list_excesses(changes, stored.attributes if stored else {}, is_of_topic=False)
+    if (text := changes.get("FilterPolicy")) and text != (stored and stored.filter_policy):
+        try:
+            filter_parser.check_new(text)
+        except InvalidParameter as error:
+            yield Fault(error.reason, _BY_COMMAND, is_firm=True)
     text = changes.get("RedrivePolicy")
     if text is not None and not (text and documents.decode(text)):
         reason = f"RedrivePolicy: {rules.NO_TARGET if text else 'missing required value'}"
@@ -126,7 +133,7 @@ def _list_excesses(changes: Mapping[str, str], stored: Mapping[str, str], *, is_
     text = changes.get(policy.ATTRIBUTE, "")
     if text and policy.normalize(text) != policy.normalize(stored.get(policy.ATTRIBUTE, "")):
         for reason in policy.list_excesses(text, is_of_topic=is_of_topic):
-            yield Fault(f"{policy.ATTRIBUTE}: {reason}", f"{_BY_FILE} or with a `cqs topic` command", is_firm=True)
+            yield Fault(f"{policy.ATTRIBUTE}: {reason}", _BY_COMMAND, is_firm=True)
 
 
 def _list_faults(text: str) -> Iterator[Fault]:

@@ -10,6 +10,7 @@ from tests.sdk.behaviour.talk import ACCOUNT, arn, counts
 pytestmark = pytest.mark.slow
 
 QUEUE = f"arn:aws:sqs:us-east-1:{ACCOUNT}:any"
+VIOLATED = "ValidationError: 1 validation error detected: Value "
 GOOD = {"Id": "good", "Message": "x"}
 
 
@@ -26,6 +27,8 @@ def list_bad_topics(topic, fifo):
     for given, text in [
         *(({"Name": bad}, "Topic Name") for bad in ("", "a b", "a.b", "x" * 257, "plain.fifo")),
         ({"Attributes": {"FifoTopic": "true"}}, "Topic Name"),
+        ({"Name": "a.fifo", "Attributes": {"FifoTopic": "1"}}, reason + "FifoTopic: Invalid value [1]"),
+        ({"Attributes": {"Policy": "{"}}, "Policy Error: null"),
         ({"Attributes": {"Colour": "red"}}, reason + "Unknown attribute Colour"),
         ({"Attributes": {"DisplayName": "x" * 101}}, reason + "DisplayName"),
         ({"Name": name, "Attributes": {"DisplayName": "x"}}, reason + "Topic already exists with different attributes"),
@@ -34,7 +37,9 @@ def list_bad_topics(topic, fifo):
         yield "create_topic", {"Name": "never"} | given, invalid(text)
     for target, attribute, value, text in [
         (topic, "Owner", "1", "AttributeName"),
-        (fifo, "FifoTopic", "false", "AttributeName"),
+        (topic, "FifoTopic", "true", "AttributeName"),
+        (fifo, "FifoTopic", "false", "FifoTopic: Modifying topic type is not supported"),
+        (topic, "Policy", " " * 30_721, "Policy is too large"),
         (topic, "ContentBasedDeduplication", "true", "AttributeName"),
         (topic, "SignatureVersion", "3", "SignatureVersion"),
         *((topic, "MaximumMessageSize", bad, "MaximumMessageSize") for bad in ("1023", "1048577", "x")),
@@ -52,11 +57,15 @@ def list_bad_topics(topic, fifo):
         yield "get_topic_attributes", given, answer
     for tags, answer in [
         (to_tags("k", "k"), invalid("Duplicated keys are not allowed.")),
-        *((to_tags("good", bad), invalid("Tags Reason: ")) for bad in ("", "x" * 129, "aws:k")),
+        *((to_tags("good", bad), f"{VIOLATED}'{bad}' at 'tags.2.member.key' failed") for bad in ("", "x" * 129)),
+        ([{"Key": "k", "Value": "x" * 257}], f"{VIOLATED}'{'x' * 257}' at 'tags.1.member.value' failed"),
+        (to_tags("good", "aws:k"), invalid("Tags Reason: Caller is an end user")),
         (to_tags(*map(str, range(51))), "TagLimitExceeded: Could not complete request: tag quota"),
     ]:
         yield "tag_resource", {"ResourceArn": topic, "Tags": tags}, answer
     yield "list_tags_for_resource", {"ResourceArn": topic + "-gone"}, "ResourceNotFound: Resource does not exist"
+    yield "list_tags_for_resource", {"ResourceArn": "x" * 1_012}, f"{VIOLATED}'{'x' * 1_012}' at 'resourceArn' failed"
+    yield "untag_resource", {"ResourceArn": topic, "TagKeys": ["a", ""]}, f"{VIOLATED}'[a, ]' at 'tagKeys' failed"
     yield "list_topics", {"NextToken": "nonsense"}, invalid("NextToken")
     permission = {"TopicArn": topic, "Label": "l", "AWSAccountId": [ACCOUNT], "ActionName": ["Publish"]}
     for given, text in [
@@ -69,10 +78,14 @@ def list_bad_topics(topic, fifo):
 
 def list_bad_subscriptions(topic, endpoint, subscription, fifo_subscription):
     new = {"TopicArn": topic, "Protocol": "sqs", "Endpoint": QUEUE}
+    function = {"Protocol": "Lambda", "Endpoint": f"arn:aws:lambda:us-east-1:{ACCOUNT}:function:f"}
     different = "Attributes Reason: Subscription already exists with different attributes"
     for given, text in [
         ({"Protocol": "pigeon"}, "Amazon SNS does not support this protocol string: pigeon"),
-        ({"Protocol": "lambda"}, "Protocol Reason: This server delivers to sqs, http and https only"),
+        ({"Protocol": "lambda"}, "Lambda endpoint ARN"),
+        (function, "Protocol Reason: This server delivers to sqs, http and https only"),
+        (function | {"Attributes": {"RawMessageDelivery": "true"}}, "Attributes Reason: Delivery protocol [lambda]"),
+        ({"Endpoint": ""}, "Endpoint"),
         ({"Endpoint": f"/{ACCOUNT}/any"}, "SQS endpoint ARN"),
         ({"Endpoint": QUEUE + ".fifo"}, "Invalid parameter: Endpoint Reason: FIFO SQS Queues can not be subscribed"),
         ({"Endpoint": endpoint, "Attributes": {"RawMessageDelivery": "true"}}, different),
@@ -82,6 +95,7 @@ def list_bad_subscriptions(topic, endpoint, subscription, fifo_subscription):
         ("RawMessageDelivery", "yes", "RawMessageDelivery: Invalid value [yes]. Must be true or false."),
         ("RawMessageDelivery", "", "RawMessageDelivery: Invalid value []. Must be true or false."),
         ("RedrivePolicy", '{"deadLetterTargetArn": "x"}', "RedrivePolicy: deadLetterTargetArn is an invalid arn"),
+        ("RedrivePolicy", '{"a": 1}', "RedrivePolicy: Missing deadLetterTargetArn attribute"),
         ("RedrivePolicy", "{x}", "RedrivePolicy: failed to parse JSON"),
         ("FilterPolicy", "{x}", "FilterPolicy: failed to parse JSON"),
         ("FilterPolicy", '{"a": "b"}', 'FilterPolicy: "a" must be an object or an array'),
@@ -94,6 +108,8 @@ def list_bad_subscriptions(topic, endpoint, subscription, fifo_subscription):
     for name, text in [("Endpoint", "AttributeName"), ("RedrivePolicy", "RedrivePolicy: must use a FIFO queue as DLQ")]:
         given = {"AttributeName": name, "AttributeValue": json.dumps({"deadLetterTargetArn": QUEUE})}
         yield "set_subscription_attributes", given | {"SubscriptionArn": fifo_subscription}, invalid(text)
+    yield "subscribe", new | {"Protocol": "sms", "Endpoint": "home"}, "InvalidParameter: Invalid SMS endpoint: home"
+    yield "list_tags_for_resource", {"ResourceArn": subscription}, invalid("The given ARN is not supported by tagging")
     yield "unsubscribe", {"SubscriptionArn": "x"}, invalid("SubscriptionArn Reason: An ARN must have at least 6")
     yield "unsubscribe", {"SubscriptionArn": topic}, invalid("SubscriptionId")
 

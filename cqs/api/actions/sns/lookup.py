@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from cqs.api.context import Context
 from cqs.api.request import is_from_command
 from cqs.auth.topics import authorize
-from cqs.errors import InvalidParameter, NotFound
+from cqs.errors import AccessDenied, InvalidClientTokenId, InvalidParameter, NotFound
 from cqs.model import limits
 from cqs.service.topics import portability, rules
 from cqs.service.topics.portability import Fault
@@ -16,14 +16,28 @@ from cqs.service.topics.registry import CompiledTopic
 
 async def find_topic(context: Context, arn: str, parameter: str = "TopicArn") -> CompiledTopic:
     """Returns the topic of the ARN, after checking that the caller may use the action on it. Raises InvalidParameter,
-    AccessDenied, NotFound (only for a caller who may know that), StoreUnavailable."""
-    compiled = await context.engine.topics.find(rules.parse_arn(arn, parameter))
+    AccessDenied (InvalidClientTokenId if the ARN names no account of this server), NotFound (only for a caller who may
+    know that), StoreUnavailable."""
+    key = rules.parse_arn(arn, parameter)
+    compiled = await context.engine.topics.find(key)
     if compiled and "Policy" in compiled.topic.attributes:
         context.add_circumstances()
-    authorize(context.access.mode, context.caller, context.action, arn, compiled.topic if compiled else None)
+    try:
+        authorize(context.access.mode, context.caller, context.action, arn, compiled.topic if compiled else None)
+    except AccessDenied as error:
+        if _lacks_account(context, key.account) and not is_from_command(context.head):
+            raise InvalidClientTokenId("No account found for the given parameters").hinted(str(error)) from error
+        raise
     if compiled is None:
         raise NotFound
     return compiled
+
+
+def _lacks_account(context: Context, account: str) -> bool:
+    accounts = context.engine.accounts
+    if accounts is None or account == context.caller.account:
+        return False
+    return all(one.account_id != account for one in accounts.get_cached_identities().accounts)
 
 
 def check_faults(context: Context, name: str, faults: Iterable[Fault] = (), features: Iterable[Fault] = ()) -> None:

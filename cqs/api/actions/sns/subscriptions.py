@@ -21,7 +21,7 @@ async def subscribe(context: Context, request: shapes.SubscribeInput) -> shapes.
     if context.access.mode is not Mode.OPEN:
         endpoint = await subscriptions.resolve_endpoint(context.engine, request.endpoint)
         context.add_circumstances()
-        context.caller = attach_subscriber(context.caller, request.protocol.lower(), endpoint)
+        context.caller = attach_subscriber(context.caller, request.protocol, endpoint)
     topic = (await find_topic(context, request.topic_arn)).topic
     new = subscriptions.draft(
         context.engine, topic, context.caller, request.endpoint, request.attributes, request.protocol

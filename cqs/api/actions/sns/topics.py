@@ -126,7 +126,7 @@ async def remove_permission(context: Context, request: shapes.RemovePermissionIn
 
 
 async def _find_resource(context: Context, arn: str) -> Topic:
-    _check_length(arn, "resourceArn", 1, RESOURCE_ARN_MAX)
+    _check_length(arn, "resourceArn", 0, RESOURCE_ARN_MAX)
     try:
         return (await find_topic(context, arn, "ResourceArn")).topic
     except NotFound as error:

@@ -1,5 +1,5 @@
 """The tags, policies and attributes that SNS refuses, and 0.6.0 took, cause a warning. A strict server refuses them,
-unless they are declared, imported or in use already."""
+unless they are declared, imported or in use already. Any server refuses the firm faults, except to a command."""
 
 import asyncio
 import json
@@ -46,9 +46,9 @@ async def usual():
         yield running
 
 
-async def call(node, action, **members):
+async def call(node, action, *, is_command=True, **members):
     def run():
-        with closing(Client(f"http://127.0.0.1:{node.door.port}")) as client:
+        with closing(Client(f"http://127.0.0.1:{node.door.port}", auto_create=not is_command)) as client:
             return client.call_sns(action, **members)
 
     return await asyncio.to_thread(run)
@@ -71,9 +71,9 @@ each_policy = pytest.mark.parametrize(
         ([{"Resource": [ARN, f"{ARN}2"]}], "single resource"),
         ([{"Resource": None}], "single resource"),
         ([{}, {"Action": "sns:Subscribe"}], "unique ID"),
-        ([{"Principal": None}], "1 to 200 principals"),
-        ([{"Principal": {"AWS": [f"{number:012}" for number in range(201)]}}], "1 to 200 principals"),
-        ([{"Sid": str(number)} for number in range(101)], "100 statements"),
+        ([{"Principal": None}], "no principal"),
+        ([{"Principal": {"AWS": [f"{number:012}" for number in range(201)]}}], "too many principals"),
+        ([{"Sid": str(number)} for number in range(101)], "too many statements"),
     ],
 )
 
@@ -102,11 +102,10 @@ async def test_strict_server_refuses_the_policy(node, statements, reason):
 async def list_odd_calls(node):
     await call(node, "CreateTopic", Name="t")
     email = {"TopicArn": ARN, "Protocol": "email", "Endpoint": "ops@example.org", "ReturnSubscriptionArn": "true"}
-    own = await call(node, "Subscribe", **email, Attributes={"RawMessageDelivery": "false"})
+    own = await call(node, "Subscribe", **email)
     return [
         ("CreateTopic", {"Name": "u", "Tags": COMMA}, "contain invalid characters"),
         ("TagResource", {"ResourceArn": ARN, "Tags": [{"Key": "a#", "Value": ""}]}, "contain invalid characters"),
-        ("UntagResource", {"ResourceArn": ARN, "TagKeys": ["k" * 129]}, "1 to 128"),
         ("Subscribe", email | {"Attributes": {"RawMessageDelivery": "true"}}, "not support raw"),
         ("SetSubscriptionAttributes", own | {"AttributeName": "RawMessageDelivery", "AttributeValue": "TRUE"}, "raw"),
     ]
@@ -123,6 +122,72 @@ async def test_tags_and_raw_email_are_taken_with_a_warning(usual):
         with capture_logs() as logs:
             await call(usual, action, **members | ({"Endpoint": "b@example.org"} if action == "Subscribe" else {}))
         assert [reason in hint for hint in list_hints(logs)] == [True]
+
+
+SLOW = {"minDelayTarget": 1_801, "maxDelayTarget": 1_801, "numRetries": 2}
+SLOW_TOPIC = json.dumps({"http": {"defaultHealthyRetryPolicy": SLOW}})
+SLOW_OWN = json.dumps({"healthyRetryPolicy": SLOW})
+QUEUE = f"arn:aws:sqs:us-east-1:{ACCOUNT}:q"
+
+
+async def list_firm_calls(node):
+    await call(node, "CreateTopic", Name="t")
+    scope = {"FifoTopic": "true", "FifoThroughputScope": "MessageGroup"}
+    topic, fifo = {"TopicArn": ARN}, await call(node, "CreateTopic", Name="t.fifo", Attributes=scope)
+    email = topic | {"Protocol": "email", "Endpoint": "ops@example.org", "ReturnSubscriptionArn": "true"}
+    pending = await call(node, "Subscribe", **email)
+    own = await call(node, "Subscribe", **topic, Protocol="sqs", Endpoint=QUEUE)
+    html = '{"http": {"defaultRequestPolicy": {"headerContentType": "text/html"}}}'
+    changes = [
+        (topic, "Policy", write_policy({}, {}), "must have a unique ID"),
+        (topic, "Policy", write_policy(*({"Sid": str(number)} for number in range(101))), "too many statements"),
+        (topic, "DeliveryPolicy", SLOW_TOPIC, "http.defaultHealthyRetryPolicy: Total policy retry time"),
+        (topic, "DeliveryPolicy", html, "can only be application/json or text/plain"),
+        (topic, "MaximumMessageSize", "262145", r"following protocol: \[email\]"),
+        (fifo, "FifoThroughputScope", "Topic", "from MessageGroup to Topic"),
+        (own, "DeliveryPolicy", SLOW_OWN, " healthyRetryPolicy: Total policy retry time"),
+        (own, "FilterPolicy", '{"a": [{"cidr": "10.0.0.1/32"}]}', "FilterPolicy"),
+        (own, "RedrivePolicy", "", "missing required value"),
+        (own, "RedrivePolicy", "{}", "Missing deadLetterTargetArn"),
+    ]
+    return [
+        *(
+            (f"Set{'Subscription' if of is own else 'Topic'}Attributes", of | {"AttributeName": n, "AttributeValue": v}, why)
+            for of, n, v, why in changes
+        ),
+        ("CreateTopic", {"Name": "u", "Attributes": {"DeliveryPolicy": SLOW_TOPIC}}, "Attributes Reason: Delivery"),
+        ("Subscribe", email | {"Attributes": {"RawMessageDelivery": "false"}}, "not support raw"),
+        ("Unsubscribe", pending, "pending confirmation"),
+    ]
+
+
+async def test_firm_faults_are_refused_except_to_commands(usual):
+    for action, members, reason in await list_firm_calls(usual):
+        before = await topics.list_all(usual.bench.engine)
+        with pytest.raises(CallFailed, match=reason):
+            await call(usual, action, is_command=False, **members)
+        assert await topics.list_all(usual.bench.engine) == before
+        await call(usual, action, **members)
+
+
+async def test_lenient_server_accepts_firm_faults():
+    async with measured(tuning=Tuning(is_lenient_attributes=True)) as node:
+        for action, members, _ in await list_firm_calls(node):
+            await call(node, action, is_command=False, **members)
+
+        assert len(await topics.list_all(node.bench.engine)) == 3
+
+
+async def test_long_retries_are_set_again_exported_and_imported(node):
+    other, created = "111122223333", {"Name": "t", "Attributes": {"DeliveryPolicy": SLOW_TOPIC}}
+    own = {"TopicArn": ARN, "Protocol": "sqs", "Endpoint": QUEUE, "Attributes": {"DeliveryPolicy": SLOW_OWN}}
+    for is_command in (True, False):
+        await call(node, "CreateTopic", is_command=is_command, **created)
+        await call(node, "Subscribe", is_command=is_command, **own)
+    await Shell(node, other).text("import", given=await Shell(node).text("export"))
+
+    copy = await topics.find(node.bench.engine, TopicName(other, "t"))
+    assert ["1801" in one.attributes["DeliveryPolicy"] for one in (copy, *copy.subscriptions)] == [True, True]
 
 
 async def test_fifty_tags_are_no_exception(node):

@@ -46,11 +46,12 @@ def test_each_part_is_the_subscriptions_else_the_topics_else_the_default():
     ("bad", "reason"),
     [
         ({"healthyRetryPolicy": {"numRetries": "3"}}, "healthyRetryPolicy.numRetries"),
+        ({"healthyRetryPolicy": {"numRetries": 101}}, "numRetries must be less than or equal to 100$"),
         ({"healthyRetryPolicy": {"minDelayTarget": 0}}, "minDelayTarget"),
-        ({"healthyRetryPolicy": {"minDelayTarget": 9, "maxDelayTarget": 8}}, "less than or equal to maxDelayTarget"),
-        ({"healthyRetryPolicy": {"numRetries": 2, "numNoDelayRetries": 3}}, "greater than or equal to 3"),
-        ({"healthyRetryPolicy": {"backoffFunction": "cubic"}}, "must be one of linear"),
-        ({"throttlePolicy": {"maxReceivesPerSecond": 0}}, "maxReceivesPerSecond"),
+        ({"healthyRetryPolicy": {"minDelayTarget": 9, "maxDelayTarget": 8}}, "maxDelayTarget must be greater than"),
+        ({"healthyRetryPolicy": {"numRetries": 2, "numNoDelayRetries": 3}}, "numRetries must be greater than"),
+        ({"healthyRetryPolicy": {"backoffFunction": "cubic"}}, r"value \[cubic\] is not a valid backoff"),
+        ({"throttlePolicy": {"maxReceivesPerSecond": 0}}, "^throttlePolicy.maxReceivesPerSecond must be >= 1$"),
         ({"requestPolicy": {"headerContentType": "text/plain\r\nHost: a"}}, "media type"),
     ],
 )
