@@ -429,8 +429,8 @@ class Behaviour:
     is_lenient_attributes: bool = setting(
         False,
         values.switch(),
-        "Make CreateQueue log and ignore unknown attributes. Also do not warn about topic tags and policies that AWS "
-        "would refuse.",
+        "Make CreateQueue log and ignore unknown attributes. Also accept, without a warning, the tags, policies and "
+        "attributes of topics and subscriptions that work here but that AWS would refuse.",
     )
     is_auto_create: bool = setting(
         False,

@@ -155,7 +155,7 @@ async def test_wrong_attribute_of_a_subscription_has_the_text_of_sns(world, name
         ("ListSubscriptionsByTopic", ON_TOPIC, "Subscription"),
     ],
 )
-async def test_list_has_a_token_exactly_while_more_is_left(world, monkeypatch, action, given, member):
+async def test_list_ends_without_a_token(world, monkeypatch, action, given, member):
     monkeypatch.setattr(limits, "TOPIC_PAGE", 2)
     for name in ("a", "b", "c", "events"):
         await call_sns(world, "CreateTopic", Name=name)
@@ -165,6 +165,9 @@ async def test_list_has_a_token_exactly_while_more_is_left(world, monkeypatch, a
     last = await call_sns(world, action, NextToken=first["NextToken"], **given)
 
     assert len({one[f"{member}Arn"] for one in first[f"{member}s"] + last[f"{member}s"]}) == 4
+    if action == "ListSubscriptions":
+        last = await call_sns(world, action, NextToken=last["NextToken"])
+        assert last["Subscriptions"] == []
     assert "NextToken" not in last
 
 

@@ -152,5 +152,7 @@ def test_lists_have_pages_of_a_hundred(sns, new_topic):
     ):
         pages = [page[f"{member}s"] for page in sns.get_paginator(action).paginate(**given)]
         arns = [one[f"{member}Arn"] for page in pages for one in page]
+        if action == "list_subscriptions":
+            assert pages.pop() == []
         assert {len(page) for page in pages[:-1]} == {100}
         assert sorted(one for one in arns if one in wanted) == sorted(wanted)
