@@ -110,7 +110,9 @@ def list_topic_features(changes: Mapping[str, str], stored: Topic | None) -> Ite
     if stored and "MaximumMessageSize" in changes:
         size = limits.TOPIC_MESSAGE_SIZE_DEFAULT
         is_raised = stored.message_size_max <= size < rules.change_topic(stored, changes).message_size_max
-        if is_raised and (others := ", ".join(sorted({one.protocol for one in stored.subscriptions if not one.is_queue}))):
+        if is_raised and (
+            others := ", ".join(sorted({one.protocol for one in stored.subscriptions if not one.is_queue}))
+        ):
             reason = f"MaximumMessageSize greater than {size} bytes is not supported for the following protocol: "
             yield Fault(f"{reason}[{others}]", _BY_FILE, is_firm=True)
 
@@ -137,7 +139,7 @@ def _list_excesses(changes: Mapping[str, str], stored: Mapping[str, str], *, is_
 
 
 def _list_faults(text: str) -> Iterator[Fault]:
-    statements = []
+    statements: list[parser.Json] = []
     if len(text) <= limits.TOPIC_POLICY_SIZE_MAX:
         with suppress(ValueError):
             _, statements = parser.decode(text)

@@ -248,13 +248,14 @@ async def test_sending_dead_letters_again_takes_the_right_to_take_them(denied):
     assert await list_recoveries(accounts, "alice", subscription, DeadLetters=True) == ["Peek", "Purge"]
 
 
-async def test_an_arn_of_no_account_is_refused_as_on_sns(accounts):
-    arn = "arn:aws:sns:us-east-1:999999999999:events"
+async def test_an_arn_of_no_account_is_refused_as_on_sns():
+    accounts, arn = await make_accounts(), "arn:aws:sns:us-east-1:999999999999:events"
 
     assert await accounts.code("alice", "GetTopicAttributes", TopicArn=arn) == "InvalidClientTokenId"
 
 
-async def test_a_denied_protocol_is_denied_in_capitals_too(accounts):
+async def test_a_denied_protocol_is_denied_in_capitals_too():
+    accounts = await make_accounts()
     deny = {"Effect": "Deny", "Principal": "*", "Action": "sns:Subscribe", "Resource": TOPIC}
     await accounts.set_topic_policy(deny | {"Condition": {"StringEquals": {"sns:Protocol": "sqs"}}})
 

@@ -44,7 +44,9 @@ def check_faults(context: Context, name: str, faults: Iterable[Fault] = (), feat
     """Refuses or logs the faults of a call on the topic of this name. `features` are no faults in a `cqs` command.
     Raises InvalidParameter."""
     is_command = is_from_command(context.head)
-    portability.check(context.engine.tuning, name, faults if is_command else [*faults, *features], is_command=is_command)
+    portability.check(
+        context.engine.tuning, name, faults if is_command else [*faults, *features], is_command=is_command
+    )
 
 
 def take_page[T](by_arn: Mapping[str, T], token: str, *, ends_empty: bool = False) -> tuple[list[T], str]:

@@ -29,7 +29,9 @@ async def subscribe(context: Context, request: shapes.SubscribeInput) -> shapes.
     await _authorize_queues(context, new)
     if request.attributes:
         with rules.blame_attributes():
-            _check(context, topic, new, request.attributes, subscriptions.find_same(context.engine.key_ring, topic, new))
+            _check(
+                context, topic, new, request.attributes, subscriptions.find_same(context.engine.key_ring, topic, new)
+            )
     subscription = await subscriptions.subscribe(context.engine, topic, new)
     await confirmation.request(context.engine, topic, subscription, context.base_urls.of(context.head))
     returns_arn = request.return_subscription_arn or not subscription.is_pending
@@ -165,7 +167,9 @@ async def _authorize_queues(context: Context, subscription: Subscription) -> Non
         await context.authorize_named("SendMessage", arn)
 
 
-def _list(found: Iterable[tuple[Topic, Subscription]], token: str, *, ends_empty: bool = False) -> shapes.ListSubscriptionsResponse:
+def _list(
+    found: Iterable[tuple[Topic, Subscription]], token: str, *, ends_empty: bool = False
+) -> shapes.ListSubscriptionsResponse:
     by_arn = {topic.build_arn(one): (topic, one) for topic, one in found if not one.is_cancelled}
     page, token = take_page(by_arn, token, ends_empty=ends_empty)
     listed = [

@@ -152,7 +152,11 @@ async def list_firm_calls(node):
     ]
     return [
         *(
-            (f"Set{'Subscription' if of is own else 'Topic'}Attributes", of | {"AttributeName": n, "AttributeValue": v}, why)
+            (
+                f"Set{'Subscription' if of is own else 'Topic'}Attributes",
+                of | {"AttributeName": n, "AttributeValue": v},
+                why,
+            )
             for of, n, v, why in changes
         ),
         ("CreateTopic", {"Name": "u", "Attributes": {"DeliveryPolicy": SLOW_TOPIC}}, "Attributes Reason: Delivery"),
