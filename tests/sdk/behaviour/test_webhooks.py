@@ -265,8 +265,9 @@ def test_an_e_mail_subscription_stays_pending(sns, new_topic):
     assert (told["PendingConfirmation"], json.loads(told["FilterPolicy"])) == ("true", {"kind": ["alert"]})
     with refused("InvalidParameter", "Token"):
         sns.confirm_subscription(TopicArn=topic, Token="")
-    sns.unsubscribe(**own)
-    assert sns.list_subscriptions_by_topic(TopicArn=topic)["Subscriptions"] == []
+    with refused("InvalidParameter", "Cannot unsubscribe a subscription that is pending confirmation"):
+        sns.unsubscribe(**own)
+    assert len(sns.list_subscriptions_by_topic(TopicArn=topic)["Subscriptions"]) == 1
 
 
 @pytest.mark.parametrize(
