@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from cqs.config.topics import DeclaredSubscription, DeclaredTopic
 from cqs.errors import ConfigError, NotFound, SqsError
+from cqs.model.filters import mistakes
 from cqs.model.identity import Caller
 from cqs.model.queue import QueueName
 from cqs.model.topic import SQS, Subscription, Topic, TopicName, infer_attributes
@@ -158,4 +159,4 @@ def _blaming(place: str, origin: str) -> Iterator[None]:
     try:
         yield
     except (SqsError, ConfigError) as error:
-        raise ConfigError(f"{place}: ({origin}) {error}") from error
+        raise ConfigError(f"{place}: ({origin}) {str(error).partition(mistakes.PLACE)[0]}") from error
