@@ -120,10 +120,10 @@ def test_captured_request_can_be_sent_again_but_not_changed(server: Served, lane
     request, body = signed_send(server, f"captured-{lane}", lane)
 
     assert [sent(server, request, body, lane)[0] for _ in range(2)] == [200, 200]
-    assert sent(server, request, body.replace(b"one", b"ten"), lane)[0] == 400
+    assert sent(server, request, body.replace(b"one", b"ten"), lane)[0] == 403
     request.headers.replace_header("X-Amz-Target", "AmazonSQS.PurgeQueue")
     status, text = sent(server, request, body, lane)
-    assert (status, b"SignatureDoesNotMatch" in text) == (400, True)
+    assert (status, b"SignatureDoesNotMatch" in text) == (403, True)
 
 
 def presigned(server: Served, query: str, expires_s: int, key: str = "alice") -> str:

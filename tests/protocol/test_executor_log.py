@@ -87,7 +87,7 @@ async def test_calls_that_fail_are_logged_once(logs):
 
     await list_codes([call for _, call in calls])
 
-    assert [call.reply.status for _, call in calls] == [503, 400, 400, 400, 400, 200]
+    assert [call.reply.status for _, call in calls] == [503, 404, 400, 400, 400, 200]
     assert_logged_once(logs, calls)
     assert site.dispatcher.executor.failure_count == 0 and not select(logs, "pipeline_failed")
 

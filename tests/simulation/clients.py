@@ -3,6 +3,7 @@ what they are told. Sends, receives and deletes go through its API, and the othe
 
 import asyncio
 import contextlib
+from collections import Counter
 import itertools
 from dataclasses import replace
 from functools import partial
@@ -64,6 +65,7 @@ class Clients:
         self._shards = world.plan.shards
         self._groups = "ab" if self._shards == 1 else "abcd"
         self._picked = -1, None
+        self._tries: Counter[str] = Counter()
 
     async def create_queues(self) -> None:
         settings = {"is_fifo": True} if self._name == FIFO else {}
@@ -258,11 +260,14 @@ class Clients:
 
         async def attempt(headers):
             whole.attempts.append(own := replace(call, began=self._loop.ms))
+            self._tries[request.attempt_id] += 1
             try:
                 answer = await self._call(own, "receive", partial(Api.receive, request=request, headers=headers))
-            except CqsError:
+            except CqsError as error:
                 if own is not whole.attempts[-1]:
                     self._history.failures.pop()  # Nobody hears it, and its retry may have taken its messages.
+                elif "receiveRequest" in str(error) and self._tries[request.attempt_id] > 1:
+                    self._history.failures.pop()  # The leases of another try with this attempt id have ended.
                 raise
             own.ended = self._loop.ms
             # Tries with one attempt id have no order, so only its closed connection would stop an abandoned one.

@@ -125,7 +125,7 @@ def _entry(task: MoveTask, is_explained: bool) -> ListMessageMoveTasksResultEntr
         destination_arn=task.target_arn or None,
         max_number_of_messages_per_second=task.rate_max or None,
         approximate_number_of_messages_moved=task.moved,
-        approximate_number_of_messages_to_move=task.total,
+        approximate_number_of_messages_to_move=task.to_move or task.total,
         failure_reason=failure or None,
         started_timestamp=task.started_ms,
     )

@@ -54,6 +54,7 @@ from cqs.model.message_filter import EVERYTHING, Filter
 from cqs.model.queue import Queue, name_of_arn
 from cqs.model.sharding.shard import shard_of
 from cqs.model.topic import KEPT_ACCOUNT
+from cqs.service import counts
 from cqs.service.engine import Engine
 from cqs.service.moves.scope import Confirmed, preview
 from cqs.service.moves.table import ACTIVE, RUNNING_ALREADY, is_orphan
@@ -161,6 +162,7 @@ async def start(
         is_of_subscription=is_of_subscription,
     )
     is_of_kept_copies = is_of_subscription and source.account == KEPT_ACCOUNT
+    to_move = (confirmed.total or (await counts.count(engine, source)).in_flight) if is_plain else 0
     task = MoveTask(
         handle=_write_handle(engine, source_arn),
         source=source.key,
@@ -169,7 +171,7 @@ async def start(
         target_arn=target_arn,
         allowed_arns=allowed_arns,
         rate_max=rate_max,
-        to_move=(confirmed.total or 0) if is_plain else 0,
+        to_move=to_move,
         scope=scope,
         owner=subscribers[0].subscription.subscriber_account if is_of_kept_copies else "",
         started_ms=engine.clock.now_ms(),

@@ -140,13 +140,13 @@ def test_deleting_again_succeeds(sqs: Any, new_queue: NewQueue) -> None:
 @pytest.mark.parametrize("handle", ["garbage", "x" * 60, "ab+c/d==", "a" * 1_000])
 def test_garbage_handle_is_refused(sqs: Any, new_queue: NewQueue, handle: str) -> None:
     text = f'The input receipt handle "{handle}" is not a valid receipt handle.'
-    with refused("ReceiptHandleIsInvalid", text, "ReceiptHandleIsInvalid"):
+    with refused("ReceiptHandleIsInvalid", text, "ReceiptHandleIsInvalid", status=404):
         sqs.delete_message(QueueUrl=new_queue(), ReceiptHandle=handle)
 
 
 def test_huge_handle_is_refused_and_quoted_in_part(sqs, new_queue):
     end = '" is not a valid receipt handle.'.rjust(1_998, "a")
-    with refused("ReceiptHandleIsInvalid", f"a...{end}", "ReceiptHandleIsInvalid"):
+    with refused("ReceiptHandleIsInvalid", f"a...{end}", "ReceiptHandleIsInvalid", status=404):
         sqs.delete_message(QueueUrl=new_queue(), ReceiptHandle="a" * 10_000)
 
 
@@ -155,7 +155,7 @@ def test_handle_with_one_changed_character_is_refused(sqs: Any, new_queue: NewQu
     send(sqs, url)
     handle = receive_one(sqs, url)["ReceiptHandle"]
     forged = handle[:20] + ("A" if handle[20] != "A" else "B") + handle[21:]
-    with refused("ReceiptHandleIsInvalid"):
+    with refused("ReceiptHandleIsInvalid", status=404):
         sqs.delete_message(QueueUrl=url, ReceiptHandle=forged)
     assert counts(sqs, url) == (0, 1, 0)
 
@@ -164,7 +164,7 @@ def test_handle_of_another_queue_is_refused(sqs: Any, new_queue: NewQueue) -> No
     url, other = new_queue(), new_queue()
     send(sqs, url)
     message = receive_one(sqs, url)
-    with refused("ReceiptHandleIsInvalid"):
+    with refused("ReceiptHandleIsInvalid", status=404):
         delete(sqs, other, message)
 
 

@@ -123,7 +123,7 @@ def test_slow_task_can_be_seen_not_doubled_and_cancelled(
     assert moved < 20
     assert finished(sqs, dead)["Status"] == "CANCELLED"
     assert counts(sqs, dead)[0] > 0
-    with refused("ResourceNotFoundException", status=404):
+    with refused("InvalidParameterValue", "Only active tasks can be cancelled."):
         sqs.cancel_message_move_task(TaskHandle=handle)
 
 

@@ -161,5 +161,5 @@ def test_recreated_queue_is_empty_and_knows_no_old_handle(sqs: Any, unique: Name
     sqs.delete_queue(QueueUrl=url)
     assert sqs.create_queue(QueueName=name, Attributes={"DelaySeconds": "0"})["QueueUrl"] == url
     assert receive(sqs, url) == []
-    with refused("ReceiptHandleIsInvalid", shape="ReceiptHandleIsInvalid"):
+    with refused("AWS.SimpleQueueService.NonExistentQueue", shape="QueueDoesNotExist"):
         sqs.delete_message(QueueUrl=url, ReceiptHandle=message["ReceiptHandle"])

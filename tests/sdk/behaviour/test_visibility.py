@@ -114,7 +114,7 @@ def test_older_handle_changes_the_present_lease(sqs: Any, new_queue: NewQueue) -
 
 
 def test_garbage_handle_is_refused(sqs: Any, new_queue: NewQueue) -> None:
-    with refused("ReceiptHandleIsInvalid", shape="ReceiptHandleIsInvalid"):
+    with refused("ReceiptHandleIsInvalid", shape="ReceiptHandleIsInvalid", status=404):
         sqs.change_message_visibility(QueueUrl=new_queue(), ReceiptHandle="garbage", VisibilityTimeout=1)
 
 

@@ -45,8 +45,8 @@ def _batch(shape: str, text: str) -> Error:
     return Error(shape, f"AWS.SimpleQueueService.{shape}", text)
 
 
-def _same(name: str, text: str) -> Error:
-    return Error(name, name, text)
+def _same(name: str, text: str, status: int = 400) -> Error:
+    return Error(name, name, text, status=status)
 
 
 ERRORS = {
@@ -63,7 +63,7 @@ ERRORS = {
         "InvalidAttributeValue",
         "Invalid value for the parameter VisibilityTimeout.",
     ),
-    "receipt": _same("ReceiptHandleIsInvalid", 'The input receipt handle "none" is not a valid receipt handle.'),
+    "receipt": _same("ReceiptHandleIsInvalid", 'The input receipt handle "none" is not a valid receipt handle.', 404),
     "character": _same(
         "InvalidMessageContents",
         "Invalid binary character '#x1' was found in the message body, the set of allowed characters is "
