@@ -3,8 +3,8 @@ what they are told. Sends, receives and deletes go through its API, and the othe
 
 import asyncio
 import contextlib
-from collections import Counter
 import itertools
+from collections import Counter
 from dataclasses import replace
 from functools import partial
 from math import inf

@@ -148,5 +148,7 @@ async def test_a_queue_that_is_its_own_dead_letter_queue_names_itself_as_the_sou
     await world.call("alice", "SendMessage", QueueUrl="dead", MessageBody="x")
 
     for source in (None, DEAD_ARN):
-        reply = await world.call("alice", "ReceiveMessage", QueueUrl="dead", VisibilityTimeout=0, AttributeNames=["All"])
+        reply = await world.call(
+            "alice", "ReceiveMessage", QueueUrl="dead", VisibilityTimeout=0, AttributeNames=["All"]
+        )
         assert members(reply)["Messages"][0]["Attributes"].get("DeadLetterQueueSourceArn") == source
