@@ -201,7 +201,9 @@ async def list_troubled(context: RequestContext) -> list[Trouble]:
         texts += [text for of_topic in attributes.values() for text in of_topic.values()]
         return 3 * _NAME_BYTES * len(rows) + sum(map(len, texts))
 
-    found = await context.console.result_cache.get("troubled subscriptions", read, is_fresh=False, weigh=weigh)
+    found = await context.console.result_cache.get(
+        "troubled subscriptions", read, is_fresh=not context.is_refresh, weigh=weigh
+    )
     seen = (one for one in found if context.viewer.sees(one.account))
     return [_censor(context, one) for one in seen if context.account in (one.topic.account, one.account)]
 
