@@ -73,7 +73,8 @@ class ListDeadLetterSourceQueuesResult(Output, frozen=True, kw_only=True, gc=Fal
 
     QUERY_NAMES: ClassVar[Mapping[str, str]] = {"queueUrls": "QueueUrl"}
 
-    queue_urls: list[str] = msgspec.field(name="queueUrls")
+    queue_urls: list[str] = msgspec.field(default=[], name="queueUrls")
+    """Required by the model, but AWS leaves it out if it is empty."""
     next_token: str = ""
 
 

@@ -146,7 +146,7 @@ async def test_names_with_odd_capitals_are_kept() -> None:
     created = await world.json("CreateQueue", QueueName="tagged", tags={"k": "v"})
     tags = await world.json("ListQueueTags", QueueUrl=json.loads(created.body)["QueueUrl"])
 
-    assert json.loads(sources.body) == {"queueUrls": []}
+    assert json.loads(sources.body) == {}
     assert json.loads(tags.body) == {"Tags": {"k": "v"}}
 
 

@@ -187,7 +187,7 @@ def test_messages_stay_in_a_queue_that_is_its_own_dead_letter_queue(sqs, new_que
     for count in "1234":
         message = receive_one(sqs, url)
         assert (message["MessageId"], message["Attributes"]["ApproximateReceiveCount"]) == (sent, count)
-        assert "DeadLetterQueueSourceArn" not in message["Attributes"]
+        assert message["Attributes"].get("DeadLetterQueueSourceArn") == (None if count == "1" else arn(sqs, url))
     assert sum(counts(sqs, url)) == 1
     assert sqs.list_dead_letter_source_queues(QueueUrl=url)["queueUrls"] == [url]
 

@@ -67,7 +67,7 @@ def test_required_members_are_those_of_aws(shape: type[Shape]) -> None:
     elif shape.__name__ == "MessageAttributeValue":
         assert (required, theirs) == (set(), {"DataType"}), "as on AWS, it is demanded entry by entry, after decoding"
     else:
-        left_out = {"Successful", "Failed"} if shape.__name__.endswith("BatchResult") else set()
+        left_out = {"Successful", "Failed"} if shape.__name__.endswith("BatchResult") else {"queueUrls"}
         assert theirs - left_out <= required, "an answer may promise more than AWS does, never less"
 
 
