@@ -51,7 +51,7 @@ async def add(engine: Engine, queue: Queue, label: str, accounts: Sequence[str],
             raise InvalidParameterValue.of(label, "Label", "Already exists.")
         _check_count(len(statements) + 1, "Statements", limits.POLICY_STATEMENTS_MAX)
         header: dict[str, object] = {"Version": POLICY_VERSION, "Id": ""} | policy
-        if "${" not in current.settings.policy:  # The older version has no variables, so a Deny would cease to apply.
+        if b"${" not in msgspec.json.encode(policy):  # The older version has no variables: a Deny would cease to apply.
             header["Version"] = POLICY_VERSION
         changed = _with_statements(current, header, [*statements, statement])
         parser.read(changed.settings.policy)

@@ -82,6 +82,17 @@ async def test_own_policy_is_extended_and_keeps_its_meaning(resource: str, versi
     assert policy_of(bench, queue)["Statement"] == [mine["Statement"]]
 
 
+async def test_policy_with_an_escaped_variable_keeps_its_version() -> None:
+    deny = {"Effect": "Deny", "Principal": "*", "Resource": "arn:${aws:username}"}
+    text = json.dumps({"Version": "2012-10-17", "Statement": deny}).replace("$", r"\u0024")
+    bench = await make_bench()
+    queue = await bench.create("orders", policy=text)
+
+    await permissions.add(bench.engine, queue, "a", [OTHER], ["SendMessage"])
+
+    assert policy_of(bench, queue)["Version"] == "2012-10-17"
+
+
 async def test_permissions_added_at_once_are_all_kept() -> None:
     bench = await make_bench()
     queue = await bench.create("orders")
