@@ -18,6 +18,7 @@ from cqs.model.filters.mistakes import Mistake, parse_at
 NUMBER_DECIMALS = 5
 WILDCARDS_MAX = 3
 """The most wildcards in one pattern."""
+_LOWERED_PER_COMPARISON = 32
 TOO_WILD = "Wildcard complexity too high"
 _MIXED = "Inside anything but list, either all values are number or string, mixed type is not supported"
 
@@ -40,6 +41,11 @@ class Projection(NamedTuple):
     part: Part
     length: int = 0
     is_lowered: bool = False
+
+    @property
+    def cost(self) -> int:
+        """The most that `apply` takes, in comparisons. Only lowering is slow enough for the length to count."""
+        return 1 + self.length // _LOWERED_PER_COMPARISON if self.is_lowered else 1
 
     def apply(self, value: Scalar) -> Hashable:
         """Returns the scalar's key, or None if the scalar has no such part."""
@@ -187,7 +193,7 @@ def _parse_end(part: Part, operand: object) -> Condition:
     ((name, inner),) = operand.items()
     text = parse_at((name,), partial(check_text, name), inner)
     projection, key = Projection(part, len(text), is_lowered=True), text.lower()
-    return Condition(lambda value: projection.apply(value) == key, projection, key)
+    return Condition(lambda value: projection.apply(value) == key, projection, key, cost=projection.cost)
 
 
 def _parse_any_case(operand: object) -> Condition:

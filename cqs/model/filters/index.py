@@ -54,7 +54,7 @@ class PatternIndex:
         table, candidates, found = Table([document]), set(self._unfiled), []
         for name in self._filed.keys() & document.keys():
             for (path, projection), by_key in self._filed[name].items():
-                yield TRY_COST + width
+                yield TRY_COST + projection.cost * width
                 scalars = reduce(Table.open_child, path[:-1], table).open_column(path[-1]).scalars
                 is_quicker_to_try = len(by_key) < len(scalars) and sum(map(len, by_key.values())) < len(scalars)
                 for key in by_key if is_quicker_to_try else set(map(projection.apply, scalars)):

@@ -3,11 +3,13 @@ undelivered copy is either a dead letter of the subscription, or a kept copy (`c
 
 import re
 from collections.abc import Iterable
+from itertools import filterfalse
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from cqs.model.message import Message
+from cqs.model import numbers
+from cqs.model.message import Attribute, Message
 from cqs.model.queue import Queue, name_of_arn
 from cqs.model.topic import KEPT_ACCOUNT, Subscription, Topic
 from cqs.service.engine import Engine
@@ -45,7 +47,8 @@ class Subscriber(NamedTuple):
         if not self.subscription.is_queue:
             return replace(copy, attributes=_add_heading(copy).attributes, group=None, dedup_id=None)
         dedup_id = copy.message_id if target.settings.is_fifo else None
-        given = MessageInput(copy.body, copy.attributes, None, copy.trace_header, copy.group, dedup_id)
+        checked = tuple(filterfalse(_is_out_of_range, copy.attributes))
+        given = MessageInput(copy.body, checked, None, copy.trace_header, copy.group, dedup_id)
         given = check_copy(engine, target, fit_groups(self.topic, target, [given])[0])
         return replace(copy, group=given.group, dedup_id=dedup_id)
 
@@ -75,6 +78,12 @@ def find_owner(subscribers: Iterable[Subscriber], source: Queue, held: Message) 
         ):
             return one
     return None
+
+
+def _is_out_of_range(attribute: Attribute) -> bool:
+    """Returns whether it is a number that only an earlier release took. That must not keep a stored copy back."""
+    is_number = attribute.data_type.startswith("Number")
+    return is_number and numbers.find_fault(attribute.value.decode(errors="replace")) is numbers.Fault.RANGE
 
 
 def _read_names(body: str) -> re.Match[str] | None:

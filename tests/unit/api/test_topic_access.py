@@ -254,6 +254,14 @@ async def test_an_arn_of_no_account_is_refused_as_on_sns():
     assert await accounts.code("alice", "GetTopicAttributes", TopicArn=arn) == "InvalidClientTokenId"
 
 
+async def test_in_signed_mode_nobody_learns_which_accounts_exist():
+    accounts = await make_accounts(Mode.SIGNED)
+
+    for arn in (TOPIC, TOPIC.replace(OURS, "999999999999")):
+        assert await accounts.code("bob", "GetTopicAttributes", TopicArn=arn) == DENIED
+        assert await accounts.code("bob", "Publish", TopicArn=arn, Message="x") == DENIED
+
+
 async def test_a_denied_protocol_is_denied_in_capitals_too():
     accounts = await make_accounts()
     deny = {"Effect": "Deny", "Principal": "*", "Action": "sns:Subscribe", "Resource": TOPIC}

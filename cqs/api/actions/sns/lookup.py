@@ -9,6 +9,7 @@ from cqs.api.request import is_from_command
 from cqs.auth.topics import authorize
 from cqs.errors import AccessDenied, InvalidClientTokenId, InvalidParameter, NotFound
 from cqs.model import limits
+from cqs.model.identity import Mode
 from cqs.service.topics import portability, rules
 from cqs.service.topics.portability import Fault
 from cqs.service.topics.registry import CompiledTopic
@@ -16,8 +17,8 @@ from cqs.service.topics.registry import CompiledTopic
 
 async def find_topic(context: Context, arn: str, parameter: str = "TopicArn") -> CompiledTopic:
     """Returns the topic of the ARN, after checking that the caller may use the action on it. Raises InvalidParameter,
-    AccessDenied (InvalidClientTokenId if the ARN names no account of this server), NotFound (only for a caller who may
-    know that), StoreUnavailable."""
+    AccessDenied (in enforced mode InvalidClientTokenId if the ARN names no account), NotFound (only for a caller who
+    may know that), StoreUnavailable."""
     key = rules.parse_arn(arn, parameter)
     compiled = await context.engine.topics.find(key)
     if compiled and "Policy" in compiled.topic.attributes:
@@ -34,8 +35,9 @@ async def find_topic(context: Context, arn: str, parameter: str = "TopicArn") ->
 
 
 def _lacks_account(context: Context, account: str) -> bool:
+    """Returns whether the caller is told that there is no such account. In signed mode other accounts stay hidden."""
     accounts = context.engine.accounts
-    if accounts is None or account == context.caller.account:
+    if accounts is None or context.access.mode is not Mode.ENFORCED or account == context.caller.account:
         return False
     return all(one.account_id != account for one in accounts.get_cached_identities().accounts)
 

@@ -13,6 +13,7 @@ from cqs.errors import InvalidParameter
 from cqs.model.filters import documents, parser, tables
 from cqs.model.filters.conditions import ABSENT, EXISTS
 from cqs.model.filters.index import PatternIndex
+from cqs.util.steps import INLINE_COST_MAX
 from tests.unit.model.filters.finding import find
 
 SCALARS = [
@@ -157,3 +158,12 @@ def test_the_work_for_an_array_is_the_sum_of_values_and_filters_and_not_their_pr
 
     assert found == [0]
     assert events.count("call") < 40 * (len(NUMBERS) + len(index))
+
+
+@pytest.mark.parametrize("end", ["prefix", "suffix"])
+@pytest.mark.parametrize("others", [[], [{"exists": False}]], ids=["filed", "unfiled"])
+def test_lowering_the_ends_of_a_long_text_many_times_leaves_the_event_loop(end, others):
+    ends = [{end: {"equals-ignore-case": "x" * length}} for length in range(4_000, 4_050)]
+    pattern = parser.parse(json.dumps({"a": ends + others}), True)
+
+    assert sum(PatternIndex({0: pattern, 1: pattern}).find({"a": ["Σ" * 4_100, "b"]}, 2)) > INLINE_COST_MAX

@@ -3,6 +3,7 @@
 import json
 
 import pytest
+from msgspec.structs import replace
 
 from cqs.model import limits
 from cqs.model.identity import Mode
@@ -106,3 +107,13 @@ async def test_the_envelope_of_the_largest_message_arrives_in_the_smallest_queue
     await publish(bench, topic, message)
 
     assert [json.loads(one)["Message"] == message for one in await take_bodies(bench, queue)] == [True]
+
+
+async def test_a_kept_copy_with_a_number_that_only_an_earlier_release_took_can_be_sent_again(bench):
+    topic, queue = await create_topic(bench), await bench.create("orders")
+    subscriber = undelivered.Subscriber(topic, await subscribe(bench, topic, "orders"))
+    await publish(bench, topic, "text")
+    (received,) = await bench.receive(queue)
+    held = replace(received.message, attributes=(Attribute("n", "Number", b"1e126"),))
+
+    assert subscriber.restore(bench.engine, queue, held).attributes == held.attributes
