@@ -259,6 +259,15 @@ class ReceiptHandleExpired(InvalidParameterValue):
         self.reason = reason
 
 
+class UnfitDeadLetterQueue(InvalidParameterValue):
+    """Raised when a redrive policy names a queue that can't be used. With its `reason`, the API quotes the policy as
+    the caller wrote it."""
+
+    def __init__(self, policy: str, reason: str) -> None:
+        super().__init__(InvalidParameterValue.of(policy, "RedrivePolicy", reason).text)
+        self.reason = reason
+
+
 class MissingParameter(SqsError):
     """Raised when a request lacks a required member, which `parameter` names."""
 

@@ -188,6 +188,7 @@ TABLE: dict[type[errors.SqsError], WireError] = {
     errors.Overloaded: _THROTTLED,
     errors.InvalidParameterValue: _common("InvalidParameterValueException", "InvalidParameterValue"),
     errors.ReceiptHandleExpired: _common("InvalidParameterValueException", "InvalidParameterValue"),
+    errors.UnfitDeadLetterQueue: _common("InvalidParameterValueException", "InvalidParameterValue"),
     errors.MissingParameter: _common("MissingRequiredParameterException", "MissingParameter"),
     errors.AccessDenied: _DENIED,
     errors.InvalidClientTokenId: _common("InvalidClientTokenId", "InvalidClientTokenId", 403),

@@ -4,22 +4,13 @@ range of each single value when it parses it."""
 from collections.abc import Mapping
 
 from cqs.coherence.registry import Registry
-from cqs.errors import InvalidAttributeName, InvalidAttributeValue, InvalidParameterValue
+from cqs.errors import InvalidAttributeName, InvalidAttributeValue, InvalidParameterValue, UnfitDeadLetterQueue
 from cqs.model import limits
 from cqs.model.options.redrive import write_redrive
 from cqs.model.options.table import ATTRIBUTES, FIFO_SWITCHES
 from cqs.model.queue import DedupScope, QueueName, Redrive, Settings, ThroughputLimit, name_of_arn
 
 FIFO_SUFFIX = ".fifo"
-
-
-class UnfitDeadLetterQueue(InvalidParameterValue):
-    """Raised when a redrive policy names a queue that can't be used. With its `reason`, the API quotes the policy as
-    the caller wrote it."""
-
-    def __init__(self, policy: str, reason: str) -> None:
-        super().__init__(InvalidParameterValue.of(policy, "RedrivePolicy", reason).text)
-        self.reason = reason
 
 
 def check_name(name: str, *, is_fifo: bool) -> None:

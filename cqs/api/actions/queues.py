@@ -15,7 +15,14 @@ from cqs.auth.policy import parser
 from cqs.auth.policy.normal_form import normalize
 from cqs.auth.restrictions import authorize_policy
 from cqs.cache.interface import Counts
-from cqs.errors import InvalidAttributeName, InvalidAttributeValue, InvalidParameterValue, MissingParameter, OverLimit
+from cqs.errors import (
+    InvalidAttributeName,
+    InvalidAttributeValue,
+    InvalidParameterValue,
+    MissingParameter,
+    OverLimit,
+    UnfitDeadLetterQueue,
+)
 from cqs.model.identity import Mode
 from cqs.model.limits import POLICY_SIZE_MAX
 from cqs.model.options.redrive import parse_redrive
@@ -25,7 +32,7 @@ from cqs.service import counts as counting
 from cqs.service import queues
 from cqs.service.archive_rules import authorize_archive
 from cqs.service.encryption import report_queue
-from cqs.service.queue_rules import UnfitDeadLetterQueue, check_name
+from cqs.service.queue_rules import check_name
 from cqs.shapes.queues import (
     AttributeValue,
     CreateQueueRequest,

@@ -139,7 +139,7 @@ def test_one_entry_without_a_group_fails_the_whole_batch(sqs: Any, url: str) -> 
     assert receive(sqs, url) == []
 
 
-@pytest.mark.parametrize("group", ["", "a b", "x" * 129, "é", "\t"])
+@pytest.mark.parametrize("group", ["a b", "x" * 129, "é", "\t"])
 def test_bad_group_is_refused(sqs: Any, url: str, group: str) -> None:
     text = (
         f"Value {group} for parameter MessageGroupId is invalid. Reason: MessageGroupId can only include "
@@ -147,6 +147,11 @@ def test_bad_group_is_refused(sqs: Any, url: str, group: str) -> None:
     )
     with refused("InvalidParameterValue", text):
         sqs.send_message(QueueUrl=url, MessageBody="x", MessageGroupId=group, MessageDeduplicationId="1")
+
+
+def test_empty_group_is_missing(sqs: Any, url: str) -> None:
+    with refused("MissingParameter", "The request must contain the parameter MessageGroupId."):
+        sqs.send_message(QueueUrl=url, MessageBody="x", MessageGroupId="", MessageDeduplicationId="1")
 
 
 def test_group_may_be_any_punctuation_of_128_characters(sqs: Any, url: str) -> None:

@@ -210,7 +210,7 @@ async def test_kept_copies_are_for_the_account_of_their_queue_and_its_policy_gua
     )
     (hidden,) = world.bench.engine.registry.of_account("kept")
     for user in ("alice", "bob"):
-        assert (await world.call(user, "ReceiveMessage", QueueUrl=f"/kept/{hidden.name}")).status == 400
+        assert b"InvalidAddress" in (await world.call(user, "ReceiveMessage", QueueUrl=f"/kept/{hidden.name}")).body
         assert (
             await world.call(user, "GetQueueUrl", QueueName=hidden.name, QueueOwnerAWSAccountId="kept")
         ).status == 400

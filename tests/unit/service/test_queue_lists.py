@@ -73,7 +73,7 @@ async def test_token_outlives_its_queue(kind: str) -> None:
 async def test_bad_token_is_refused(kind: str, token: str) -> None:
     show = lister(await five(), kind)
 
-    with pytest.raises(InvalidParameterValue, match="for parameter NextToken is invalid"):
+    with pytest.raises(InvalidParameterValue, match="Invalid or expired next token"):
         show(token, 2)
 
 

@@ -32,8 +32,11 @@ async def purge(world, user, **key):
 async def test_a_creator_chooses_the_first_tags_but_changes_none(mode):
     shop = await Shop.make(mode)
     await shop.restrict(allow(["sqs:CreateQueue", "sqs:TagQueue", "sqs:ListQueueTags"]))
-    for name, tags in (("new", SINGLE), (URL.rpartition("/")[2], {})):
-        url = members(await shop.world.call("shop", "CreateQueue", QueueName=name, tags=SINGLE))["QueueUrl"]
+    new = members(await shop.world.call("shop", "CreateQueue", QueueName="new", tags=SINGLE))["QueueUrl"]
+    refusal = await shop.world.call("shop", "CreateQueue", QueueName=URL.rpartition("/")[2], tags=SINGLE)
+
+    assert b"QueueNameExists" in refusal.body
+    for url, tags in ((new, SINGLE), (URL, {})):
         assert members(await shop.world.call("shop", "ListQueueTags", QueueUrl=url)).get("Tags", {}) == tags
 
 
