@@ -117,7 +117,7 @@ class Server(Started):
         response = self.request("POST", "/", body, self.sign(action, body, key))
         result = json.loads(response.text or "{}")
         if response.status != 200:
-            raise Rejected(f"{result['__type'].rpartition('#')[2]}: {result.get('message')}")
+            raise Rejected(f"{result['__type'].rpartition('#')[2]}: {result.get('message', result.get('Message'))}")
         return result
 
     def call_sns(self, action: str, **members: Any) -> dict[str, Any]:

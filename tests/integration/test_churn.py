@@ -26,7 +26,7 @@ BOUNDED = {
     *("ChangeLog._recent", "Receipts._written", "Registry._discarded", "QueueTable._by_name", "TopicTable._by_name"),
     *("RecentEvents._ring", "RecentEvents._receivers", "Tombstones._young", "WorkloadRecorder._counted"),
     *("RecentEvents._copies", "RecentEvents._moves", "RecentEvents._ends", "RecentEvents._deleted"),
-    *("QueueTable._plain", "QueueTable._spare_plain"),
+    *("QueueTable._plain", "QueueTable._spare_plain", "Operation.decode_short"),
 }
 """These have limits of their own, which the test does not reach."""
 FIXED = {"IntervalHistogram._seen"}
