@@ -166,13 +166,13 @@ class Dispatcher:
     def _screen(self, request: Request, head: Head) -> bool:
         """Checks the request's method, and its origin if a web page may have sent it. Returns whether it is a browser's
         preflight request, which is then answered."""
-        is_verified = self.access.mode is not Mode.OPEN and request.method != b"OPTIONS"
-        self.origins.check(head, request.method, is_verified=is_verified)
-        if request.method == b"OPTIONS":
+        is_preflight = request.method == b"OPTIONS"
+        self.origins.check(head, request.method, is_verified=not (self._is_open or is_preflight))
+        if is_preflight:
             self.replies.answer_preflight(self._open_call(request, _ANONYMOUS, perf_counter_ns()))
         elif request.method not in (b"POST", b"GET"):
             raise MethodNotAllowed
-        return request.method == b"OPTIONS"
+        return is_preflight
 
     def _authenticate(self, request: Request, head: Head, family: Family, codec: Codec) -> Caller:
         """Runs the checks that need no decoded body: whether this server serves, the signature and the rate limit."""

@@ -72,7 +72,7 @@ class ErrorReplies:
         elif isinstance(error, ReceiptHandleIsInvalid):
             error = error.alone or error
         entry, text = call.family.to_error(error) if isinstance(error, SqsError) else (UNAVAILABLE, _UNAVAILABLE_TEXT)
-        reply = call.codec.write_error(entry, text, request_id, call.head)
+        reply = call.codec.write_error(entry, text, request_id)
         if isinstance(error, SqsError) and error.hint:
             hint = error.hint.encode(errors="replace")[:HINT_BYTES_MAX]
             reply.more += ((b"X-CQS-Hint", quote(hint, _UNQUOTED).encode()),)

@@ -19,9 +19,9 @@ from cqs.errors import SqsError
 
 _TARGET = TARGET_PREFIX.encode()
 JSON_CODECS = {False: JsonCodec(EXTENDED), True: JsonCodec(BY_TARGET)}
-"""By whether the server is strict."""
+"""The JSON codecs of an open server, by whether the server is strict."""
 EXACT_CODECS = {False: JsonCodec(EXTENDED, is_exact=True), True: JsonCodec(BY_TARGET, is_exact=True)}
-"""Those of a server that is not open."""
+"""The JSON codecs of a server that is not open, by whether the server is strict."""
 _QUERY, _QUERY_AS_JSON = QueryCodec(is_json=False), QueryCodec(is_json=True)
 _STATISTICS = StatisticsCodec()
 _SNS = {is_json: SnsCodec(is_json=is_json) for is_json in (False, True)}

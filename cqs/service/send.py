@@ -348,13 +348,13 @@ def _build_messages(
 def _build_results(messages: Sequence[Message], addresses: Sequence[int], sequences: Sequence[int]) -> list[Sent]:
     """Builds the answer for the sender of each message. A FIFO message that is a duplicate is answered with the address
     and the sequence of the first."""
-    message_ids, numbers = iter(texts_of(addresses)), iter(sequences)
+    message_ids, sequences_left = iter(texts_of(addresses)), iter(sequences)
     return [
         Sent(
             next(message_ids),
             message.md5.hex(),
             digests.of_attributes(message.attributes) if message.attributes else "",
-            next(numbers),
+            next(sequences_left),
         )
         for message in messages
     ]

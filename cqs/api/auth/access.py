@@ -63,7 +63,7 @@ class OpenAccess:
         self._starts: dict[bytes, Caller] = {}
         """Cached callers, by the beginning of an Authorization header, up to the end of the key ID."""
         self._last_start, self._last = b"\n", self._default
-        """The one that was used last. No header begins with a line break."""
+        """The last beginning that was used, and its caller. No header begins with a line break."""
 
     def authenticate(self, request: Request, head: Head, signing_name: str) -> Caller:
         text = head.get(b"authorization")

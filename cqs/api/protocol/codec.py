@@ -31,7 +31,7 @@ class Codec(Protocol):
     def write_result(self, operation: Operation, output: Shape | None, request_id: str) -> Reply:
         """Builds the reply to a successful call. `output` is None if the action has none."""
 
-    def write_error(self, entry: WireError, text: str, request_id: str, head: Head) -> Reply:
+    def write_error(self, entry: WireError, text: str, request_id: str) -> Reply:
         """Builds the reply to a failed call."""
 
 

@@ -42,7 +42,7 @@ class StatisticsCodec:
         more = (TRUNCATED,) if is_truncated else ()
         return Reply(200, msgspec.json.encode(shown), query_json.CONTENT_TYPE, request_id, more)
 
-    def write_error(self, entry: WireError, text: str, request_id: str, head: Head) -> Reply:
+    def write_error(self, entry: WireError, text: str, request_id: str) -> Reply:
         body = query_json.encode_error(entry, text, request_id)
         return Reply(entry.status, body, query_json.CONTENT_TYPE, request_id)
 

@@ -77,7 +77,7 @@ class JsonCodec:
     def write_result(self, operation: Operation, output: Shape | None, request_id: str) -> Reply:
         return Reply(200, b"" if output is None else _encode(output), CONTENT_TYPE, request_id)
 
-    def write_error(self, entry: WireError, text: str, request_id: str, head: Head) -> Reply:
+    def write_error(self, entry: WireError, text: str, request_id: str) -> Reply:
         field = b"x-amzn-query-error", f"{entry.query_code};{entry.fault}".encode()
         if entry is _UNKNOWN:
             return Reply(400, _encode({"__type": entry.json_type}), CONTENT_TYPE, request_id, (field,))

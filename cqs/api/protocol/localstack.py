@@ -64,7 +64,7 @@ class QueryPeekCodec:
             body = xml.encode(_ACTION, output, request_id)
         return _mark_truncated(self._build_reply(200, body, request_id), output)
 
-    def write_error(self, entry: WireError, text: str, request_id: str, head: Head) -> Reply:
+    def write_error(self, entry: WireError, text: str, request_id: str) -> Reply:
         if self._is_json:
             error = {"Type": entry.fault, "Code": entry.query_code, "Message": text}
             body = msgspec.json.encode({"ErrorResponse": {"Error": error, "RequestId": request_id}})

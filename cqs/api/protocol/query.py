@@ -58,7 +58,7 @@ class QueryCodec:
         body = self._encode(operation.name, output, request_id)
         return Reply(200, body, self._content_type, request_id)
 
-    def write_error(self, entry: WireError, text: str, request_id: str, head: Head) -> Reply:
+    def write_error(self, entry: WireError, text: str, request_id: str) -> Reply:
         if entry is _NO_QUEUE:
             text = text.removesuffix(".") + " for this wsdl version."
         if entry is _UNKNOWN:

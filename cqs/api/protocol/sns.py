@@ -98,6 +98,6 @@ class SnsCodec:
         body = self._encode(operation.name, output, request_id)
         return Reply(200, body, self._content_type, request_id)
 
-    def write_error(self, entry: WireError, text: str, request_id: str, head: Head) -> Reply:
+    def write_error(self, entry: WireError, text: str, request_id: str) -> Reply:
         body = self._encode_error(entry, text, request_id)
         return Reply(entry.status, body, self._content_type, request_id)

@@ -34,7 +34,5 @@ class StsCodec(SnsCodec):
     def find_action(self, request: Request, head: Head) -> str:
         return _ACTION if find_word(request, b"Action=") == _ACTION else ""
 
-    def write_error(self, entry: WireError, text: str, request_id: str, head: Head) -> Reply:
-        return super().write_error(
-            _THROTTLING if entry.query_code == "RequestThrottled" else entry, text, request_id, head
-        )
+    def write_error(self, entry: WireError, text: str, request_id: str) -> Reply:
+        return super().write_error(_THROTTLING if entry.query_code == "RequestThrottled" else entry, text, request_id)

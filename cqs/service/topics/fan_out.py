@@ -172,7 +172,7 @@ class FanOut:
         for envelope in envelopes:
             if envelope not in accepted:
                 try:
-                    inputs[envelope] = check_copy(self.engine, queue, inputs[envelope])
+                    inputs[envelope] = check_for_queue(self.engine, queue, inputs[envelope])
                     accepted.add(envelope)
                 except SqsError as error:
                     offer.refused[envelope] = str(error)
@@ -258,7 +258,7 @@ class FanOut:
         return refused
 
 
-def check_copy(engine: Engine, queue: Queue, given: MessageInput) -> MessageInput:
+def check_for_queue(engine: Engine, queue: Queue, given: MessageInput) -> MessageInput:
     """Checks a copy as `send.check` does. As on AWS, the queue's MaximumMessageSize does not apply."""
     if size_of(given) > queue.settings.message_size_max:
         queue = replace(queue, settings=replace(queue.settings, message_size_max=QUEUED_SIZE_MAX))

@@ -15,7 +15,7 @@ from cqs.model.topic import KEPT_ACCOUNT, Subscription, Topic
 from cqs.service.engine import Engine
 from cqs.service.message_rules import MessageInput
 from cqs.service.topics import kept, rules, topics
-from cqs.service.topics.fan_out import check_copy, fit_groups
+from cqs.service.topics.fan_out import check_for_queue, fit_groups
 from cqs.service.webhooks import backlog
 from cqs.service.webhooks.backlog import Form, Heading
 
@@ -49,7 +49,7 @@ class Subscriber(NamedTuple):
         dedup_id = copy.message_id if target.settings.is_fifo else None
         checked = tuple(filterfalse(_is_out_of_range, copy.attributes))
         given = MessageInput(copy.body, checked, None, copy.trace_header, copy.group, dedup_id)
-        given = check_copy(engine, target, fit_groups(self.topic, target, [given])[0])
+        given = check_for_queue(engine, target, fit_groups(self.topic, target, [given])[0])
         return replace(copy, group=given.group, dedup_id=dedup_id)
 
 
