@@ -358,6 +358,10 @@ class NotFound(SqsError):
         super().__init__(f"{what} does not exist")
 
 
+class InvalidState(SqsError):
+    """Raised when a topic can't be deleted, because it keeps a history."""
+
+
 class SubscriptionLimitExceeded(SqsError):
     """Raised when a topic has no room for another subscription."""
 

@@ -31,6 +31,7 @@ EXEMPT = {
     "cqs/coherence/recovery/pages.py:_wait_for_reads",
     "cqs/coherence/recovery/searches.py:_serve_line",
     "cqs/service/counts.py:count",
+    "cqs/service/history/catch_up.py:complete",
     "cqs/service/length/tally.py:wait_for_releases",
     "cqs/service/moves/tasks.py:wait",
     "cqs/service/receive.py:receive",

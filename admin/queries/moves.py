@@ -7,7 +7,7 @@ import msgspec
 from cqs.errors import ResourceNotFound, StoreUnavailable
 from cqs.model.queue import Queue
 from cqs.model.topic import KEPT_ACCOUNT
-from cqs.service.moves import tasks as move_tasks
+from cqs.service.moves import launch
 from cqs.service.moves.failures import explain_failure
 from cqs.service.moves.table import ACTIVE
 from cqs.store.interface import MoveStatus, MoveTask
@@ -88,4 +88,4 @@ async def find_running(context: RequestContext, queue: Queue) -> Move | None:
 async def refresh_tasks(context: RequestContext) -> None:
     """Reads what other nodes have done. While the store is down, pages show what this node knows."""
     with suppress(StoreUnavailable):
-        await move_tasks.refresh(context.console.engine)
+        await launch.refresh(context.console.engine)

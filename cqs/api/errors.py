@@ -200,6 +200,7 @@ TABLE: dict[type[errors.SqsError], WireError] = {
     errors.InvalidSnsAttributeName: _modelled("InvalidParameter"),
     errors.InvalidTopicName: _modelled("InvalidParameter"),
     errors.NotFound: _modelled("NotFound", status=404),
+    errors.InvalidState: _modelled("InvalidState"),
     errors.SubscriptionLimitExceeded: _modelled("SubscriptionLimitExceeded", status=403),
     errors.TagLimitExceeded: _modelled("TagLimitExceeded"),
     errors.ServiceUnavailable: UNAVAILABLE,

@@ -130,8 +130,8 @@ class Registry:
 
     def put(self, queue: Queue) -> None:
         """Adds the queue or replaces the one of that name. Ignored if a newer version of it is known, or it was
-        discarded."""
-        if queue.uid in self._discarded:
+        discarded, or holds a topic's history."""
+        if queue.uid in self._discarded or queue.is_history:
             return
         by_name = self._by_account.setdefault(queue.account, {})
         old = by_name.get(queue.name)

@@ -140,6 +140,14 @@ PAST_BACKOFFS = Feature(
     "past back-offs", "Past back-offs need", 1, False,
     ("Queue.past_backoffs", "PastBackoff.until_ms", "PastBackoff.backoff"), is_guarded=False,
 )  # fmt: skip
+HISTORIES = Feature(
+    "histories", "The histories of topics need", 8, False,
+    ("Queue.is_history", "Topic.history", "History.since_ms", "History.retention_ms", "Subscription.replay",
+     "Replay.id", "Replay.stage", "Replay.joined_ms", "Replay.horizon_ms", "Replay.late_ids", "Stage.READING",
+     "Stage.JOINING", "Stage.COMPLETED", "Stage.FAILED", "MoveTask.replay", "ReplayScope.subscription_arn",
+     "ReplayScope.since_ms", "ReplayScope.until_ms", "ReplayScope.cutoff", "ReplayScope.replay_id", "ReplayScope.count",
+     "ReplayScope.start_id", "ReplayScope.last_sequence", "ReplayScope.last_id"),
+)  # fmt: skip
 
 FEATURES = tuple(one for one in list(globals().values()) if isinstance(one, Feature))
 NAMES = tuple(one.name for one in FEATURES)

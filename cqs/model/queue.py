@@ -173,6 +173,8 @@ class Queue(_Derived, msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """When it last began or ceased to ask for encryption, or 0 if it never has since its creation."""
     past_backoffs: tuple[PastBackoff, ...] = ()
     """The back-offs that were replaced while a delay of theirs may still last, oldest first."""
+    is_history: bool = False
+    """Whether it holds a topic's history. Such a queue is only in the store, and in no registry or cache."""
     shard: int = 0
     """The shard that this value stands for; 0 in the registry and in the store."""
 

@@ -1,7 +1,8 @@
 """A topic with its subscriptions, and what became of a message published to it. Immutable.
 
 Attributes are kept as the texts that were set, since clients read them back and compare; `cqs.service.topics.rules` has
-checked them. A topic holds no messages: a publish is a send to a queue for every matching subscription.
+checked them. A publish is a send to a queue for every matching subscription. A topic holds no messages, unless it keeps
+a history (`cqs.model.history`).
 """
 
 import re
@@ -14,6 +15,7 @@ from operator import attrgetter, is_not
 import msgspec
 
 from cqs.model import limits
+from cqs.model.history import DAY_MS, RETENTION_DAYS_MAX, History, Replay
 from cqs.model.message import Attribute
 from cqs.model.queue import GENERATION_BITS, Queue, Settings, name_of_arn
 
@@ -22,7 +24,9 @@ KEPT_ACCOUNT = "kept"
 WEBHOOK_ACCOUNT = "webhooks"
 """The account of the internal queues in which messages wait to be posted to webhooks
 (`cqs.service.webhooks.backlog`)."""
-INTERNAL_ACCOUNTS = (KEPT_ACCOUNT, WEBHOOK_ACCOUNT)
+HISTORY_ACCOUNT = "history"
+"""The account of the internal queues that hold the histories of topics (`cqs.service.history.entries`)."""
+INTERNAL_ACCOUNTS = (KEPT_ACCOUNT, WEBHOOK_ACCOUNT, HISTORY_ACCOUNT)
 SQS, WEBHOOK_PROTOCOLS, EMAIL_PROTOCOLS = "sqs", ("http", "https"), ("email", "email-json")
 MASK = "****"
 _PASSWORD = re.compile(r"\A((?:[^/]*//)?[^:/?#]*:)(?:[^/?#]+|(?!@|[0-9]*[/?#]|[0-9a-fA-F:.]*\]).+)@", re.DOTALL)
@@ -66,6 +70,13 @@ class Subscription(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     AuthenticateOnUnsubscribe."""
     is_scope_early: bool = False
     """Whether FilterPolicyScope was set to MessageBody for a filter policy that is yet to be set."""
+    replay: Replay | None = None
+    """The state of the replay of its ReplayPolicy, once that has begun."""
+
+    @property
+    def is_receiving(self) -> bool:
+        """Whether publishes give it their copies: it is confirmed, and neither catches up nor has an ending point."""
+        return not self.is_pending and (self.replay is None or self.replay.joined_ms > 0)
 
     @property
     def is_queue(self) -> bool:
@@ -141,6 +152,8 @@ class Topic(msgspec.Struct, frozen=True, kw_only=True):
     """The subscriptions, sorted by id."""
     encryption_switched_ms: int = 0
     """When it last got or lost its KMS key, or 0 if it never has since its creation."""
+    history: History | None = None
+    """For how long it keeps its messages, or None if it keeps none."""
 
     @property
     def key(self) -> TopicName:
@@ -180,6 +193,24 @@ class Topic(msgspec.Struct, frozen=True, kw_only=True):
             settings=Settings(is_fifo=True, kms_key_id=self.kms_key_id),
             encryption_switched_ms=self.encryption_switched_ms,
         )
+
+    def as_history(self) -> Queue:
+        """Returns the internal queue that holds the topic's history. It has the longest retention, whatever the topic's
+        is, since only `cqs.service.history.upkeep` removes its messages."""
+        retention_ms = RETENTION_DAYS_MAX * DAY_MS
+        return msgspec.structs.replace(
+            self.as_queue(),
+            account=HISTORY_ACCOUNT,
+            name=f"{self.name[:40].replace('.', '-')}-{self.uid:x}",
+            settings=Settings(is_fifo=self.is_fifo, kms_key_id=self.kms_key_id, retention_ms=retention_ms),
+            tags={"account": self.account, "topic": self.name},
+            is_history=True,
+        )
+
+    @property
+    def last_joined_ms(self) -> int:
+        """The highest `Replay.joined_ms` of its subscriptions, or 0."""
+        return max((one.replay.joined_ms for one in self.subscriptions if one.replay), default=0)
 
     def find_subscription(self, subscription_id: str) -> Subscription | None:
         start, end = self._locate(subscription_id)

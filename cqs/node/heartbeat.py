@@ -20,7 +20,7 @@ from cqs.cluster.membership import HEARTBEAT_MS
 from cqs.errors import CqsError
 from cqs.node import bootstrap
 from cqs.service.engine import Engine
-from cqs.service.moves import tasks as move_tasks
+from cqs.service.moves import launch
 from cqs.util.aio import cancel_all
 from cqs.util.failures import report_failure
 from cqs.util.loops import Loop, Sleep
@@ -133,7 +133,7 @@ async def work(engine: Engine) -> None:
         await cluster.maintenance.renew()
     if cluster.leadership.is_held and not was_leader:
         _log.info("became_leader", node=cluster.name)
-        await move_tasks.load_all(engine)
+        await launch.load_all(engine)
         engine.moves.wake_runner()
 
 
@@ -156,8 +156,8 @@ async def _apply_announcements(engine: Engine) -> None:
     await announcements.receive()
     if announcements.has_missed:
         await coherence.peers.reload()
-        await move_tasks.load_all(engine)
+        await launch.load_all(engine)
     await coherence.peers.apply(announcements.inbox, began_s)
-    await move_tasks.apply(engine, announcements.inbox)
+    await launch.apply(engine, announcements.inbox)
     await coherence.apply_announcements(announcements.inbox, began_ms)
     announcements.clear_inbox()

@@ -17,6 +17,7 @@ from cqs.coherence.build import Coherence
 from cqs.coherence.registry import Registry
 from cqs.coherence.shared import Shared
 from cqs.model import limits
+from cqs.model.identity import Mode
 from cqs.model.ids import Addresses
 from cqs.model.receipt import Receipts
 from cqs.model.sharding.meter import LoadMeter
@@ -41,6 +42,8 @@ from cqs.util.tasks import Background
 class Tuning:
     """Holds the service settings that do not belong to a queue."""
 
+    mode: Mode = Mode.OPEN
+    """What the server checks, which decides into which queues a replay may deliver."""
     region: str = "us-east-1"
     is_region_fixed: bool = True
     """Whether all queues are in `region`. If not, a new queue gets its client's region, and an ARN finds a queue by
@@ -145,7 +148,7 @@ class Engine:
             shared,
             raw_store=self.raw_store or self.store,
             intent_log=self.intent_log,
-            on_queue_gone=lambda: self.moves.forget_orphans(self.registry),
+            on_queue_gone=lambda: self.moves.forget_orphans(self.registry, self.clock.now_ms()),
             read_pool_sequence=read_sequence,
             receipts=self.receipts,
             in_flight_max=self.tuning.in_flight_max,

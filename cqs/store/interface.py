@@ -239,6 +239,27 @@ class MoveScope(msgspec.Struct, frozen=True):
     """Whether the task moves only the copies of its one subscription."""
 
 
+class ReplayScope(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """Makes a move task a replay: it copies the messages of a range of time from a topic's history to a subscription.
+    Without `until_ms` and `cutoff`, it goes on until the subscription has caught up."""
+
+    subscription_arn: str
+    since_ms: int
+    until_ms: int | None = None
+    """The first time that is not replayed."""
+    cutoff: str = ""
+    """The text of a `Cutoff`, if the range ends at the task's start."""
+    replay_id: str = ""
+    """`Replay.id`, if a ReplayPolicy has asked for the task."""
+    count: int | None = None
+    """How many messages the range had when the task began, filtered or not; None if there were too many to count."""
+    start_id: str = ""
+    """The address from which the search goes on; "" until the task has begun."""
+    last_sequence: int = 0
+    last_id: str = ""
+    """This and `last_sequence` are the place of the last message that was handled."""
+
+
 class MoveTask(msgspec.Struct, frozen=True, kw_only=True):
     """Holds the request and the progress of a StartMessageMoveTask. If `target_arn` is "", each message returns to its
     own source."""
@@ -267,6 +288,8 @@ class MoveTask(msgspec.Struct, frozen=True, kw_only=True):
     started_ms: int
     owner: str = ""
     """The account that sees the task, if the source is one of the server's own queues."""
+    replay: ReplayScope | None = None
+    """What a replay copies. Its `source_arn` is the subscription's, and `skipped` counts what the filter left out."""
 
     @property
     def account(self) -> str:
@@ -275,6 +298,8 @@ class MoveTask(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def total(self) -> int | None:
         """How many messages the task expects to move, if that is known."""
+        if self.replay:
+            return self.replay.count
         return self.to_move if self.scope is None else self.scope.count
 
 

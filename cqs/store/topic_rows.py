@@ -8,7 +8,7 @@ So a new subscription is two small writes, however many the topic has.
 
 A subscription whose endpoint is not a queue, such as a webhook, is wrapped as `{"format": 2, "subscription": …}`.
 Version 0.2.0 would take it for a missing queue and drop its copies; this way it can't read the topic, and its publishes
-fail.
+fail. In the same way, a topic with a history or a replay is wrapped as `{"format": 8, "topic": …}`.
 """
 
 from collections.abc import Iterable, Sequence
@@ -19,7 +19,7 @@ from typing import Annotated, Any
 import msgspec
 from msgspec.structs import replace
 
-from cqs.model.features import WEBHOOKS
+from cqs.model.features import HISTORIES, WEBHOOKS
 from cqs.model.topic import Subscription, Topic, compare_subscriptions
 from cqs.store.definitions import Definitions
 from cqs.store.interface import Unreadable
@@ -32,6 +32,17 @@ class _Wrapped(msgspec.Struct):
     subscription: Subscription
 
 
+class _WrappedTopic(msgspec.Struct):
+    format: Annotated[int, msgspec.Meta(ge=HISTORIES.format, le=HISTORIES.format)]
+    topic: Topic
+
+
+def _decode_topic(text: str) -> Topic:
+    if text.startswith('{"format"'):
+        return msgspec.json.decode(text, type=_WrappedTopic).topic
+    return msgspec.json.decode(text, type=Topic)
+
+
 def _encode_subscription(one: Subscription) -> str:
     return msgspec.json.encode(one if one.is_queue else _Wrapped(WEBHOOKS.format, one)).decode()
 
@@ -41,12 +52,13 @@ def _decode_subscription(text: str) -> Subscription:
 
 
 _decode_plain, _decode_wrapped = msgspec.json.Decoder(Subscription).decode, msgspec.json.Decoder(_Wrapped).decode
-_topics, _subscriptions = Definitions(Topic), Definitions(Subscription, _decode_subscription)
+_topics, _subscriptions = Definitions(Topic, _decode_topic), Definitions(Subscription, _decode_subscription)
 
 
 def encode(topic: Topic) -> str:
     """Returns the topic's JSON, without its subscriptions."""
-    return msgspec.json.encode(replace(topic, subscriptions=())).decode()
+    bare, is_plain = replace(topic, subscriptions=()), not (topic.history or any(s.replay for s in topic.subscriptions))
+    return msgspec.json.encode(bare if is_plain else _WrappedTopic(HISTORIES.format, bare)).decode()
 
 
 def compare(old: Topic | None, new: Topic) -> tuple[list[tuple[str, str]], list[str]]:

@@ -11,6 +11,7 @@ from cqs.errors import QueueDoesNotExist
 from cqs.model import limits
 from cqs.model.message_filter import Filter
 from cqs.model.queue import Queue
+from cqs.service.moves import handles
 from cqs.service.moves import tasks as move_tasks
 from cqs.service.moves.failures import NO_QUEUE, NO_SOURCE
 from cqs.service.topics.recovery import list_subscribers
@@ -77,7 +78,7 @@ async def _start(
 async def cancel_message_move_task(
     context: Context, request: CancelMessageMoveTaskRequest
 ) -> CancelMessageMoveTaskResult:
-    await _authorize(context, move_tasks.source_arn_of(request.task_handle))
+    await _authorize(context, handles.read_source_arn(request.task_handle))
     moved = await move_tasks.cancel(context.engine, request.task_handle)
     return CancelMessageMoveTaskResult(approximate_number_of_messages_moved=moved)
 

@@ -317,6 +317,7 @@ def is_retry_dedup_on(config: Config) -> bool:
 def _build_tuning(config: Config, backend: Backend) -> Tuning:
     behaviour = config.behaviour
     return Tuning(
+        mode=Mode(config.security.auth),
         region=str(behaviour.region),
         is_region_fixed=behaviour.region is not Unset.REGION or config.security.auth != Mode.OPEN,
         is_purge_wait_on=behaviour.is_purge_wait,

@@ -26,7 +26,8 @@ from cqs.model.queue import Queue
 from cqs.model.sharding.shard import shard_of
 from cqs.service import revisibility
 from cqs.service.engine import Engine
-from cqs.service.moves import tasks as move_tasks
+from cqs.service.history import replayer
+from cqs.service.moves import launch
 from cqs.service.moves.failures import BUG, FULL, NO_QUEUE, TOO_LONG, UNSUBSCRIBED, explain_rest
 from cqs.service.moves.pace import size_batch, time_batch_ms
 from cqs.service.moves.scope import read_cutoff, read_scope
@@ -62,7 +63,7 @@ def build_loop(engine: Engine) -> Loop:
     async def start_all() -> None:
         nonlocal is_loaded
         if not is_loaded:
-            await retry_forever(engine.clock, "load_move_tasks", lambda: move_tasks.load_all(engine))
+            await retry_forever(engine.clock, "load_move_tasks", lambda: launch.load_all(engine))
             is_loaded = True
         for handle in [handle for handle, one in running.items() if one.done()]:
             del running[handle]
@@ -90,7 +91,7 @@ class Mover:
     def __init__(self, engine: Engine, handle: str) -> None:
         self._engine, self._handle, self._backoff = engine, handle, Backoff()
         self._held_until_ms: int | None = None
-        self._walk = Walk()
+        self._walk, self._replayer = Walk(), replayer.Replayer(engine, handle)
 
     def build_loop(self) -> Loop:
         effect = "A move task does not go on."
@@ -106,7 +107,7 @@ class Mover:
                 return Sleep(0)  # That may have taken longer than this node leads.
             wait_ms = await _finish_on_cancel(self.step(may_idle=True))
         except Exception as error:
-            self._walk = Walk()
+            self._walk, self._replayer = Walk(), replayer.Replayer(engine, handle)
             _log.warning("move_task_step_failed", reason=report_failure(error))
             if not isinstance(error, CqsError) and (task := engine.moves.get(handle)) and task.status in ACTIVE:
                 await _finish_on_cancel(_end(engine, task, MoveStatus.FAILED, BUG))
@@ -121,6 +122,8 @@ class Mover:
         if task is None or task.status not in ACTIVE:
             return None
         began_s = engine.clock.monotonic_s()
+        if task.replay:
+            return await self._replay(task, began_s)
         source = source_of(task, engine.registry)
         status, failure = _status(engine, task, source, engine.clock.now_ms())
         if status is MoveStatus.RUNNING and source is not None:
@@ -138,6 +141,15 @@ class Mover:
             await engine.store.save_move_task(after)
         due_ms = time_batch_ms(task.rate_max, after.moved - task.moved)
         return max(0, due_ms - round((engine.clock.monotonic_s() - began_s) * 1_000))
+
+    async def _replay(self, task: MoveTask, began_s: float) -> int | None:
+        """Takes a step of a replay. It has no time limit, since a subscriber may be slow for as long as it likes."""
+        engine, is_cancelled = self._engine, task.status is MoveStatus.CANCELLING
+        due_ms, status, failure = (0, MoveStatus.CANCELLED, "") if is_cancelled else await self._replayer.step()
+        if status is MoveStatus.RUNNING:
+            return max(0, due_ms - round((engine.clock.monotonic_s() - began_s) * 1_000))
+        await _end(engine, engine.moves.get(task.handle) or task, status, failure)
+        return None
 
     async def _advance(self, source: Queue, task: MoveTask) -> tuple[MoveStatus, str]:
         """Moves the next messages. Returns RUNNING, or how and why the task ends after them."""
@@ -191,6 +203,8 @@ async def _begin(engine: Engine, handle: str) -> int:
     task = engine.moves.get(handle)
     if task is None or task.status is not MoveStatus.RUNNING:
         return 0
+    if task.replay:
+        await launch.load_all(engine)  # Its position.
     source = source_of(task, engine.registry)
     if source is None or engine.coherence.abandoned_moves is None:
         return 0
@@ -213,6 +227,8 @@ def _status(engine: Engine, task: MoveTask, source: Queue | None, now_ms: int) -
 async def _end(engine: Engine, task: MoveTask, status: MoveStatus, failure: str) -> None:
     """Records that the task has ended. It updates the table first: a later cancel finds an ended task and can't
     overwrite what is being saved."""
+    if scope := task.replay:
+        await retry_forever(engine.clock, "finish_replay", lambda: replayer.finish(engine, scope, status))
     ended = replace(task, status=status, failure=failure)
     engine.moves.put(ended)
     await retry_forever(engine.clock, "save_move_task", lambda: engine.store.save_move_task(ended))

@@ -11,6 +11,7 @@ import msgspec
 from cqs.coherence.registry import Registry
 from cqs.errors import InvalidParameterValue, OverLimit
 from cqs.model import limits
+from cqs.model.history import DAY_MS
 from cqs.model.queue import Queue, QueueName
 from cqs.store.interface import MOVE_TASKS_KEPT, MoveStatus, MoveTask
 
@@ -18,6 +19,8 @@ RUNNING_ALREADY = (
     "There is already a task running. Only one active task is allowed for a source queue arn at a given time."
 )
 ACTIVE = frozenset({MoveStatus.RUNNING, MoveStatus.CANCELLING})
+REPLAY_KEPT_MS = 14 * DAY_MS
+"""For how long after its start a replay that has ended is listed."""
 
 
 def source_of(task: MoveTask, registry: Registry) -> Queue | None:
@@ -26,9 +29,10 @@ def source_of(task: MoveTask, registry: Registry) -> Queue | None:
     return source if source is None or task.source_uid in (0, source.uid) else None
 
 
-def is_orphan(task: MoveTask, registry: Registry) -> bool:
-    """Returns whether the task has ended and its source is gone."""
-    return task.status not in ACTIVE and source_of(task, registry) is None
+def is_orphan(task: MoveTask, registry: Registry, now_ms: int) -> bool:
+    """Returns whether the task has ended and its source is gone, or it is an old replay."""
+    is_gone = now_ms - task.started_ms > REPLAY_KEPT_MS if task.replay else source_of(task, registry) is None
+    return task.status not in ACTIVE and is_gone
 
 
 class MoveTable:
@@ -59,9 +63,9 @@ class MoveTable:
             del handles[MOVE_TASKS_KEPT:]
             self.changed.set()
 
-    def forget_orphans(self, registry: Registry) -> None:
+    def forget_orphans(self, registry: Registry, now_ms: int) -> None:
         """Forgets the ended tasks of all queues that are gone."""
-        for task in [task for task in self._tasks.values() if is_orphan(task, registry)]:
+        for task in [task for task in self._tasks.values() if is_orphan(task, registry, now_ms)]:
             del self._tasks[task.handle]
             self._of_source[task.source].remove(task.handle)
             if not self._of_source[task.source]:

@@ -25,12 +25,8 @@ The last save of a leader that dies may be progress that overwrites CANCELLING; 
 it. The leader's table has the newest progress of a task; other nodes read it from the store on request.
 """
 
-import binascii
-import contextlib
 import re
-import uuid
-from base64 import b64decode, b64encode
-from collections.abc import AsyncIterator, Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 
 import msgspec
@@ -40,12 +36,9 @@ from cqs.coherence.shared import LOAD_S_MAX
 from cqs.errors import (
     NO_DEAD_LETTER_QUEUE,
     AccessDenied,
-    CqsError,
     InvalidParameterValue,
-    OutcomeUnknown,
     ResourceNotFound,
     ServiceUnavailable,
-    StoreUnavailable,
 )
 from cqs.model import ids, limits
 from cqs.model.features import MOVE_SCOPES, SUBSCRIPTION_MOVES
@@ -56,31 +49,19 @@ from cqs.model.sharding.shard import shard_of
 from cqs.model.topic import KEPT_ACCOUNT
 from cqs.service import counts
 from cqs.service.engine import Engine
+from cqs.service.moves import handles
+from cqs.service.moves.launch import CANCELLED, launch, refresh
 from cqs.service.moves.scope import Confirmed, preview
-from cqs.service.moves.table import ACTIVE, RUNNING_ALREADY, is_orphan
+from cqs.service.moves.table import ACTIVE
 from cqs.service.topics.undelivered import Subscriber
 from cqs.store.coordination import Announcement
 from cqs.store.interface import MoveScope, MoveStatus, MoveTask
 from cqs.telemetry.changes.notes import note
 
-STARTED, CANCELLED = "move task", "move task cancelled"
-"""The kinds of announcement by which a node tells the others that it has started or cancelled a task."""
-
-
-START_MS = 10_000
-"""How long the lock for starting a task lasts, which is far longer than a start takes."""
 FILTER_BYTES_MAX = 4_096
 """The largest filter of a task, which is stored with it."""
 POLL_S_MAX = 0.5
-_UUID_VERSION = 4
 _QUEUE_ARN = re.compile(r"arn:[^:]*:sqs:(?P<region>[^:]*):[^:]*:[^:]*")
-
-
-class _Handle(msgspec.Struct, frozen=True, rename="camel"):
-    """The content of a task handle, base64 of JSON (as on AWS). Opaque to clients."""
-
-    task_id: str
-    source_arn: str
 
 
 def list_permissions(
@@ -164,7 +145,7 @@ async def start(
     is_of_kept_copies = is_of_subscription and source.account == KEPT_ACCOUNT
     to_move = (confirmed.total or (await counts.count(engine, source)).in_flight) if is_plain else 0
     task = MoveTask(
-        handle=_write_handle(engine, source_arn),
+        handle=handles.write(handles.draw_id(engine.rng), source_arn),
         source=source.key,
         source_arn=source_arn,
         source_uid=source.uid,
@@ -176,15 +157,9 @@ async def start(
         owner=subscribers[0].subscription.subscriber_account if is_of_kept_copies else "",
         started_ms=engine.clock.now_ms(),
     )
-    async with _lock_source(engine, task):
-        await refresh(engine)
-        with engine.moves.starting(task):
-            task = _newest(engine, task)
-            await _save_new(engine, task)
-            engine.moves.put(task)
+    await launch(engine, task)
     if not is_of_subscription:
         note(source.arn, f"{'all' if wanted.is_empty else 'a selection'} to {target_arn or 'their sources'}")
-    await engine.cluster.announcements.publish(Announcement(STARTED, task.handle))
     return task.handle
 
 
@@ -201,26 +176,6 @@ async def wait(engine: Engine, handle: str, wait_s: float) -> MoveTask:
         await engine.clock.sleep(pause_s := min(2 * pause_s, POLL_S_MAX))
 
 
-def _newest(engine: Engine, task: MoveTask) -> MoveTask:
-    """Returns the task with a start after all others of its source, even if the clock was set back, since only the
-    newest are kept."""
-    after_ms = max((other.started_ms + 1 for other in engine.moves.of_source(task.source, 1)), default=0)
-    return msgspec.structs.replace(task, started_ms=max(task.started_ms, after_ms))
-
-
-async def _save_new(engine: Engine, task: MoveTask) -> None:
-    """Stores a new task. If the store's outcome is unknown, reads the task back: a stored but unknown task would run
-    after the next restart, long after its caller had given it up. Raises StoreUnavailable, OutcomeUnknown."""
-    try:
-        await engine.store.save_move_task(task)
-    except OutcomeUnknown:
-        engine.moves.is_loaded = False
-        with contextlib.suppress(StoreUnavailable):
-            await load_all(engine)
-        if engine.moves.get(task.handle) is None:
-            raise
-
-
 async def _fill(engine: Engine, source: Queue) -> None:
     """Loads the source's shards into the cache. Only then is their count complete."""
     for shard in source.list_readable():
@@ -231,27 +186,14 @@ async def _fill(engine: Engine, source: Queue) -> None:
             raise ServiceUnavailable(f"The messages of {source.name} are still being counted. Try again in a moment.")
 
 
-@contextlib.asynccontextmanager
-async def _lock_source(engine: Engine, task: MoveTask) -> AsyncIterator[None]:
-    """Serializes the starts of a source's tasks across nodes, so that each sees what the previous one saved. Raises
-    InvalidParameterValue while another start is in progress."""
-    coordination, name = engine.cluster.coordination, f"move task {task.source.account}/{task.source.name}"
-    if not await coordination.lead(name, task.handle, START_MS):
-        raise InvalidParameterValue(RUNNING_ALREADY)
-    try:
-        yield
-    finally:
-        with contextlib.suppress(CqsError):
-            await coordination.resign(name, task.handle)
-
-
 async def cancel(engine: Engine, handle: str) -> int:
     """Asks a task to stop. Returns how many messages the task has moved so far; a write in progress may still add to
     it. Idempotent while the task is ending. Raises InvalidParameterValue for an invalid handle or a task that has
     ended, ResourceNotFound if there is no such task, StoreUnavailable, OutcomeUnknown."""
-    _source(engine, source_arn_of(handle))
+    source_arn = handles.read_source_arn(handle)
     await refresh(engine)
-    task = engine.moves.get(handle)
+    if (task := engine.moves.get(handle)) is None or task.replay is None:
+        _source(engine, source_arn)
     if task is None:
         raise ResourceNotFound("Task does not exist.")
     if task.status not in ACTIVE:
@@ -275,15 +217,6 @@ def tasks_of(engine: Engine, source_arn: str, limit: int) -> list[MoveTask]:
     """Returns the newest tasks of a source queue, newest first, at most ten. Raises ResourceNotFound,
     InvalidParameterValue."""
     return engine.moves.of_source(_source(engine, source_arn).key, min(limit, limits.MOVE_TASKS_LISTED_MAX))
-
-
-def source_arn_of(handle: str) -> str:
-    """Returns the source queue that a task handle names, for authorization. Raises InvalidParameterValue for an invalid
-    handle."""
-    try:
-        return msgspec.json.decode(b64decode(handle.encode(), validate=True), type=_Handle).source_arn
-    except (binascii.Error, UnicodeError, msgspec.DecodeError, RecursionError) as error:
-        raise InvalidParameterValue("Value for parameter TaskHandle is invalid.") from error
 
 
 def _source(engine: Engine, arn: str) -> Queue:
@@ -323,47 +256,3 @@ def refuse_number(parameter: str, value_max: int) -> InvalidParameterValue:
 def missing(parameter: str) -> ResourceNotFound:
     """Returns the error for an ARN that names no queue, or none that the caller may know about."""
     return ResourceNotFound(f"The resource that you specified for the {parameter} parameter doesn't exist.")
-
-
-async def refresh(engine: Engine) -> None:
-    """Reads what other nodes have changed into the table. Raises StoreUnavailable."""
-    if not (engine.moves.is_loaded and engine.cluster.is_standalone):
-        await load_all(engine)
-
-
-def _write_handle(engine: Engine, source_arn: str) -> str:
-    task_id = uuid.UUID(int=engine.rng.getrandbits(128), version=_UUID_VERSION)
-    return b64encode(msgspec.json.encode(_Handle(str(task_id), source_arn))).decode()
-
-
-async def load_all(engine: Engine) -> None:
-    """Loads the store's tasks into the table, except ended ones of deleted queues; the leader keeps its own newer
-    state of active tasks. Raises StoreUnavailable."""
-    table, is_led_here = engine.moves, engine.cluster.leadership.is_held
-    for task in reversed(await engine.store.move_tasks()):
-        known = table.get(task.handle)
-        if known is None and is_orphan(task, engine.registry):
-            continue
-        if known is None or not is_led_here or task.moved > known.moved or _is_over(task, known):
-            is_cancelled = known is not None and known.status is MoveStatus.CANCELLING and task.status in ACTIVE
-            table.put(msgspec.structs.replace(task, status=MoveStatus.CANCELLING) if is_cancelled else task)
-    table.is_loaded = True
-
-
-def _is_over(task: MoveTask, known: MoveTask) -> bool:
-    return known.status in ACTIVE and task.status not in ACTIVE
-
-
-async def apply(engine: Engine, announcements: Iterable[Announcement]) -> None:
-    """Applies other nodes' starts and cancels. Raises StoreUnavailable, OutcomeUnknown."""
-    handles = {kind: [one.subject for one in announcements if one.kind == kind] for kind in (STARTED, CANCELLED)}
-    if any(engine.moves.get(handle) is None for handle in handles[STARTED] + handles[CANCELLED]):
-        await load_all(engine)
-    for handle in handles[CANCELLED]:
-        task = engine.moves.get(handle)
-        if task is None:
-            continue
-        if task.status is MoveStatus.RUNNING:
-            engine.moves.put(msgspec.structs.replace(task, status=MoveStatus.CANCELLING))
-        elif task.status not in ACTIVE and engine.cluster.leadership.is_held:
-            await engine.store.save_move_task(task)

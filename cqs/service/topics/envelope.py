@@ -6,6 +6,7 @@ Both are encoded once. Envelopes differ only in the subscription's id, and all t
 from base64 import b64encode
 from collections.abc import Callable, Mapping, Sequence
 from datetime import UTC, datetime
+from functools import lru_cache
 
 import msgspec
 from msgspec.structs import replace
@@ -17,6 +18,8 @@ from cqs.model.topic import Copy, Notification
 from cqs.service.message_rules import MessageInput
 from cqs.service.topics import notification_rules
 from cqs.service.topics.recipient import Recipient
+
+REPLAYED = Attribute("Replayed", "String", b"true")
 
 
 class Envelope(msgspec.Struct, eq=False):
@@ -33,7 +36,9 @@ class Envelope(msgspec.Struct, eq=False):
     raw_size: int = 0
     wrapped_size: int = 0
     message_id: str = ""
+    sent_ms: int = 0
     sequence: int = 0
+    is_replayed: bool = False
     is_duplicate: bool = False
     copies: list[Copy] = []
     _raw: tuple[tuple[Attribute, ...], bytes] | None = None
@@ -45,7 +50,7 @@ class Envelope(msgspec.Struct, eq=False):
         notification = replace(self.notification, message=text)
         return replace(self, notification=notification, raw_size=notification_rules.measure(notification))
 
-    def list_members(self, topic_arn: str, timestamp: str) -> dict[str, str]:
+    def list_members(self, topic_arn: str) -> dict[str, str]:
         """Returns the members of the JSON envelope that come before the signature."""
         members = {
             "Type": "Notification",
@@ -54,7 +59,8 @@ class Envelope(msgspec.Struct, eq=False):
             "TopicArn": topic_arn,
             "Subject": self.notification.subject,
             "Message": self.notification.message,
-            "Timestamp": timestamp,
+            "Timestamp": format_time(self.sent_ms),
+            "Replayed": "true" if self.is_replayed else None,
         }
         return {name: value for name, value in members.items() if value is not None}
 
@@ -73,6 +79,8 @@ class Envelope(msgspec.Struct, eq=False):
         if recipient.is_raw:
             if self._raw is None:
                 attributes = given.attributes and numbers.normalize_attributes(given.attributes)
+                if self.is_replayed:
+                    attributes = _mark_replayed(attributes)
                 self._raw = attributes, digests.raw_of_body(given.message)
             body, (attributes, md5) = given.message, self._raw
         else:
@@ -83,6 +91,12 @@ class Envelope(msgspec.Struct, eq=False):
         return MessageInput(body, attributes, None, given.trace_header, given.group, dedup_id, md5, invocation)
 
 
+def _mark_replayed(attributes: tuple[Attribute, ...]) -> tuple[Attribute, ...]:
+    """Returns a raw copy's attributes with REPLAYED, unless they have that name already, or no room."""
+    has_room = len(attributes) < limits.ATTRIBUTES_MAX and all(one.name != REPLAYED.name for one in attributes)
+    return (*attributes, REPLAYED) if has_room else attributes
+
+
 def write_members(members: Mapping[str, object]) -> str:
     """Returns the start of an object, laid out as by SNS. Characters that a queue would refuse are escaped."""
     lines = [f'  "{name}" : {msgspec.json.encode(value).decode()},\n' for name, value in members.items()]
@@ -90,6 +104,7 @@ def write_members(members: Mapping[str, object]) -> str:
     return start if start.isascii() else limits.BAD_CHARACTER.sub(lambda found: f"\\u{ord(found[0]):04x}", start)
 
 
+@lru_cache(maxsize=16)
 def format_time(at_ms: int) -> str:
     return f"{datetime.fromtimestamp(at_ms // 1_000, UTC):%Y-%m-%dT%H:%M:%S}.{at_ms % 1_000:03d}Z"
 

@@ -36,7 +36,7 @@ from cqs.service import send
 from cqs.service.engine import Engine
 from cqs.service.message_rules import MessageInput, size_of
 from cqs.service.topics import admission, kept
-from cqs.service.topics.envelope import Envelope, format_time
+from cqs.service.topics.envelope import Envelope
 from cqs.service.topics.notification_rules import QUEUED_SIZE_MAX
 from cqs.service.topics.recipient import Recipient
 from cqs.service.topics.registry import CompiledTopic
@@ -127,9 +127,8 @@ class FanOut:
     async def _wrap(self, envelopes: Iterable[Envelope]) -> None:
         """Encodes the JSON envelopes, which a standard topic signs."""
         engine, topic, stand_in_url = self.engine, self.compiled.topic, self.engine.tuning.certificate_base_url
-        arn, timestamp = topic.arn, format_time(engine.clock.now_ms())
         for base_url, own in _group_by(envelopes, "base_url").items():
-            members = [one.list_members(arn, timestamp) for one in own]
+            members = [one.list_members(topic.arn) for one in own]
             if not self.compiled.is_fifo:
                 try:
                     signed = await engine.signing_keys.sign(topic, members, base_url, stand_in_url)

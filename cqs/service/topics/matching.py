@@ -33,7 +33,7 @@ class Matcher:
         """The recipients of every message, or None if a subscription has a filter."""
         if any(one.filter_policy for one in self._subscriptions):
             return None
-        return [Recipient(one) for one in self._subscriptions if not one.is_pending]
+        return [Recipient(one) for one in self._subscriptions if one.is_receiving]
 
     def match(self, notifications: Sequence[Notification]) -> Steps[list[list[Recipient]]]:
         """Returns the recipients of each checked message, in the order of their subscriptions."""
@@ -57,7 +57,7 @@ class Matcher:
 
     def _compile(self) -> Steps[_Filters]:
         recipients, unfiltered, on_attributes, on_body = [], [], {}, {}
-        for number, one in enumerate(one for one in self._subscriptions if not one.is_pending):
+        for number, one in enumerate(one for one in self._subscriptions if one.is_receiving):
             yield 0  # The caller has announced the cost of all.
             recipients.append(Recipient(one))
             pattern = parser.parse(one.filter_policy, one.is_body_filtered) if one.filter_policy else None

@@ -1,5 +1,6 @@
 """Implements Publish, for a group of calls to one topic. The fan-out sends a copy of each message to every matching
-queue, and to the internal queue of every matching webhook. A call is acknowledged when all its copies are durable.
+queue, and to the internal queue of every matching webhook. A call is acknowledged when all its copies are durable,
+and then its entries in the topic's history, if there is one.
 
 A FIFO topic first claims (reserves) the deduplication id in the store, but confirms the claim only after the fan-out.
 So a repeat of a publish that broke off is no duplicate, and FIFO queues that have the message already ignore it:
@@ -24,8 +25,10 @@ from cqs.errors import CqsError, InvalidParameter, OutcomeUnknown, Overloaded, S
 from cqs.model import ids, limits
 from cqs.model.identity import Mode
 from cqs.model.invocation import Invocation
+from cqs.model.message import Message
 from cqs.model.topic import Notification, Published
 from cqs.service.engine import Engine
+from cqs.service.history import catch_up, entries
 from cqs.service.topics import admission, envelope, notification_rules, retries
 from cqs.service.topics.envelope import Envelope
 from cqs.service.topics.fan_out import FanOut
@@ -36,6 +39,10 @@ from cqs.util.aio import run_eagerly
 
 type Result = list[Published | InvalidParameter] | Exception
 """What became of each message of a call, or why the whole call has failed."""
+_UNCONFIRMED = (
+    "The message was delivered, but the deduplication id could not be recorded. Publishing it again may cause a "
+    "duplicate."
+)
 
 
 class Origin(NamedTuple):
@@ -160,13 +167,18 @@ async def _serve(engine: Engine, compiled: CompiledTopic, calls: Sequence[_Call]
     envelopes = [one for call in calls for one in call.envelopes]
     try:
         engine.cluster.membership.check()
+        if compiled.history:
+            await entries.create_queue(engine, compiled)
         if compiled.is_fifo:
             await _publish_in_order(engine, compiled, calls[0])
         else:
-            addresses = engine.addresses.take(len(envelopes))
+            addresses = engine.addresses.take(len(envelopes), engine.store.partition_count, compiled.topic.uid)
             for number, one in enumerate(envelopes if calls[0].is_retry else ()):
                 addresses[number] = await retries.find_address(engine, compiled.topic, one) or addresses[number]
             await _fan_out(engine, compiled, calls, [Claim(address, 0, True) for address in addresses])
+            if compiled.history and (stored := _build_entries(compiled, envelopes, addresses)):
+                await engine.store.append(compiled.history, stored)
+                await catch_up.complete(engine, compiled, stored, ())
     except CqsError as error:
         for call in calls:
             call.errors.append(error)
@@ -229,17 +241,50 @@ async def _publish_in_order(engine: Engine, compiled: CompiledTopic, call: _Call
         unconfirmed = [claim.address for claim in claims if claim.is_new]
         try:
             await _fan_out(engine, compiled, [call], claims)
-            if unconfirmed and not call.errors:
-                with after_a_write(
-                    "The message was delivered, but the deduplication id could not be recorded. Publishing "
-                    "it again may cause a duplicate."
-                ):
+            if call.errors:
+                return
+            if compiled.history:
+                await _record_in_order(engine, compiled, call.envelopes, claims, unconfirmed)
+            elif unconfirmed:
+                with after_a_write(_UNCONFIRMED):
                     await store.confirm(window, unconfirmed)
-                unconfirmed = []
+                unconfirmed.clear()
         finally:
             if unconfirmed:
                 with suppress(CqsError):  # The claims are then in doubt, and the repeat decides about them.
                     await store.release(window, unconfirmed)
+
+
+async def _record_in_order(
+    engine: Engine,
+    compiled: CompiledTopic,
+    envelopes: Sequence[Envelope],
+    claims: Sequence[Claim],
+    unconfirmed: list[int],
+) -> None:
+    """Stores the entries of a FIFO publish, which confirms their claims. It empties `unconfirmed` unless the entries
+    are known not to be stored: the repeat of a released claim would add a second entry."""
+    assert compiled.history is not None
+    stored, addresses = _build_entries(compiled, envelopes, [claim.address for claim in claims]), unconfirmed.copy()
+    try:
+        if stored:
+            await engine.store.append(compiled.history, stored)
+    except OutcomeUnknown:
+        unconfirmed.clear()
+        with suppress(CqsError):
+            if not await engine.store.filter_stored(compiled.history, addresses):
+                unconfirmed += addresses
+        raise
+    unconfirmed.clear()
+    duplicates = {claim.address for claim in claims}.difference(addresses)
+    await catch_up.complete(engine, compiled, stored, sorted(duplicates))
+
+
+def _build_entries(compiled: CompiledTopic, envelopes: Sequence[Envelope], addresses: Sequence[int]) -> list[Message]:
+    """Returns the history's entries for the messages whose copies are all stored."""
+    pairs = zip(envelopes, addresses, strict=True)
+    new = [(one, address) for one, address in pairs if not (one.errors or one.is_duplicate)]
+    return [entries.build(compiled.topic, one, address, compiled.joined_ms) for one, address in new]
 
 
 def _fan_out(
@@ -249,6 +294,7 @@ def _fan_out(
     envelopes = [one for call in calls for one in call.envelopes]
     for one, claim, text in zip(envelopes, claims, ids.texts_of([claim.address for claim in claims]), strict=True):
         one.message_id, one.sequence, one.is_duplicate = text, claim.sequence, not claim.is_new
+        one.sent_ms = ids.ms_of(claim.address)
         one.invocation = one.invocation and replace(one.invocation, origin=claim.address)
     fan_out = FanOut(engine, compiled, calls[0].origin.mode, is_retry=calls[0].is_retry)
     return fan_out.run([one for one in envelopes if not one.is_duplicate], len(calls))

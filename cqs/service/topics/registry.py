@@ -47,6 +47,13 @@ class CompiledTopic:
         """The subscriptions whose queue was logged as not taking a message."""
         self.admission = Admission()
         self.matcher = Matcher(topic.subscriptions)
+        self.history = topic.as_history() if topic.history else None
+        self.has_history_queue = False
+        """Whether the catalogue is known to have `history`."""
+        self.joined_ms = topic.last_joined_ms
+        self.is_catching_up = any(
+            one.replay.is_active and not one.replay.joined_ms for one in topic.subscriptions if one.replay
+        )
 
 
 @dataclass(slots=True)

@@ -13,7 +13,9 @@ from cqs.errors import InvalidParameter, InvalidSnsAttributeName, InvalidTopicNa
 from cqs.model import limits
 from cqs.model.filters import documents
 from cqs.model.filters import parser as filter_parser
+from cqs.model.history import ARCHIVE_POLICY, REPLAY_POLICY
 from cqs.model.topic import Subscription, Topic, TopicName
+from cqs.service.history import rules as history_rules
 from cqs.service.queue_rules import FIFO_SUFFIX
 from cqs.service.webhooks import policy as delivery_policy
 
@@ -126,6 +128,8 @@ def change_subscription(topic: Topic, subscription: Subscription, changes: Mappi
     changed = replace(subscription, attributes=_merge(subscription.attributes, changes, _SUBSCRIPTION))
     if changed.filter_policy and filter_parser.parse(changed.filter_policy, changed.is_body_filtered) is None:
         return change_subscription(topic, subscription, {**changes, "FilterPolicy": ""})
+    if REPLAY_POLICY in changes and REPLAY_POLICY in changed.attributes:
+        history_rules.check_replay(topic, history_rules.read_span(changed))
     if changes.keys() & {"FilterPolicy", "FilterPolicyScope"}:
         changed = replace(changed, is_scope_early=changed.is_body_filtered and not changed.filter_policy)
     if changed.dead_letter_arn.endswith(FIFO_SUFFIX) and not topic.is_fifo:
@@ -293,7 +297,7 @@ _FIFO_TOPIC: Mapping[str, _Check] = {
     **_TOPIC,
     "ContentBasedDeduplication": _check_boolean,
     "FifoThroughputScope": _choose("Topic", "MessageGroup", reason="Invalid FifoThroughputScope: {}"),
-    "ArchivePolicy": _refuse,
+    ARCHIVE_POLICY: lambda _, value: value if history_rules.read_archive_policy(value) else "",
 }
 _SUBSCRIPTION: Mapping[str, _Check] = {
     "RawMessageDelivery": _check_boolean,
@@ -305,7 +309,7 @@ _SUBSCRIPTION: Mapping[str, _Check] = {
     ),
     "RedrivePolicy": _check_redrive,
     "DeliveryPolicy": _check_document(delivery_policy.check_subscription_policy),
-    "ReplayPolicy": _refuse,
+    REPLAY_POLICY: lambda _, value: value if history_rules.read_replay_policy(value) else "",
 }
 _DEFAULTS = {
     "ContentBasedDeduplication": "false",

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from cqs.auth.key_ring import KeyRing
 from cqs.errors import SUBSCRIPTION_EXISTS, InvalidParameter, NotFound, SubscriptionLimitExceeded
+from cqs.model.history import REPLAY_POLICY, Stage
 from cqs.model.identity import Caller
 from cqs.model.queue import name_of_arn
 from cqs.model.topic import EMAIL_PROTOCOLS, SQS, WEBHOOK_PROTOCOLS, Subscription, Topic
@@ -112,13 +113,16 @@ async def subscribe(engine: Engine, topic: Topic, new: Subscription) -> Subscrip
 
 
 async def set_attributes(engine: Engine, topic: Topic, subscription_id: str, changes: Mapping[str, str]) -> None:
-    """Changes a subscription's attributes, all or none. A new filter does not inherit a leftover scope."""
+    """Changes a subscription's attributes, all or none. A new filter does not inherit a leftover scope. Setting an
+    unchanged ReplayPolicy starts its replay again only if that has failed."""
     lacks_scope = "FilterPolicy" in changes and "FilterPolicyScope" not in changes
 
     def change(current: Topic) -> Topic:
         existing = current.find_subscription(subscription_id)
         if existing is None:
             raise NotFound("Subscription")
+        if REPLAY_POLICY in changes and existing.replay and existing.replay.stage is Stage.FAILED:
+            existing = replace(existing, replay=None)
         reset = {"FilterPolicyScope": ""} if lacks_scope and existing.has_leftover_scope else {}
         return current.with_subscription(rules.change_subscription(current, existing, {**changes, **reset}))
 

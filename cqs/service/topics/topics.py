@@ -5,14 +5,19 @@ also NotFound. Changes are durable, and count on every node, when they return.
 """
 
 from collections.abc import Callable, Collection, Mapping
+from contextlib import suppress
 
 from msgspec.structs import replace
 
-from cqs.errors import InvalidParameter, NotFound
+from cqs.errors import CqsError, InvalidParameter, InvalidState, NotFound
+from cqs.model.features import HISTORIES
+from cqs.model.history import ARCHIVE_POLICY, HISTORY_TAG
 from cqs.model.layout import UID_BITS
 from cqs.model.options.tag_names import list_own_keys
 from cqs.model.topic import Topic, TopicName
 from cqs.service.engine import Engine
+from cqs.service.history import replays
+from cqs.service.history import rules as history_rules
 from cqs.service.topics import rules
 from cqs.service.webhooks import backlog
 
@@ -41,16 +46,14 @@ async def create(
             wanted = rules.change_topic(existing or blank, attributes)
         if existing is None:
             _check_effect(engine, {}, tags)
-            return wanted
+            return _derive(engine, None, wanted)
         if not rules.is_same(wanted.attributes, existing.attributes):
             raise InvalidParameter("Attributes Reason: Topic already exists with different attributes")
         if not tags.items() <= existing.tags.items():
             raise InvalidParameter("Tags Reason: Topic already exists with different tags")
         return existing
 
-    created = await engine.topics.edit(key, change)
-    assert created is not None
-    return created
+    return await _store(engine, key, change)
 
 
 async def find(engine: Engine, key: TopicName) -> Topic | None:
@@ -69,13 +72,43 @@ async def edit(engine: Engine, topic: Topic, change: Callable[[Topic], Topic]) -
     def change_same(current: Topic | None) -> Topic:
         if current is None or current.uid != topic.uid:
             raise NotFound
-        changed = change(current)
+        changed = _derive(engine, current, change(current))
         is_switched = bool(changed.kms_key_id) != bool(current.kms_key_id)
         return replace(changed, encryption_switched_ms=engine.clock.now_ms()) if is_switched else changed
 
-    changed = await engine.topics.edit(topic.key, change_same)
-    assert changed is not None
+    changed = await _store(engine, topic.key, change_same)
+    with suppress(CqsError):  # The change is stored, and the leader starts what is missing.
+        await replays.start_missing(engine, changed)
     return changed
+
+
+def _derive(engine: Engine, old: Topic | None, new: Topic) -> Topic:
+    """Returns the changed topic with the history and the replays that it asks for."""
+    now_ms = engine.clock.now_ms()
+    new = history_rules.derive_history(old, new, now_ms, is_strict=engine.tuning.is_strict)
+    return history_rules.derive_replays(old, new, now_ms, engine.rng) if old else new
+
+
+class _NewHistory(Exception):
+    """Interrupts a change that begins a history, until all servers are known to support that."""
+
+
+async def _store(engine: Engine, key: TopicName, change: Callable[[Topic | None], Topic]) -> Topic:
+    """Stores and returns what `change` makes of the topic. Also raises UnsupportedOperation for a new history while an
+    older server runs, whose publishes would not add to it."""
+
+    def change_unless_new(current: Topic | None) -> Topic:
+        if (changed := change(current)).history and not (current and current.history):
+            raise _NewHistory
+        return changed
+
+    try:
+        stored = await engine.topics.edit(key, change_unless_new)
+    except _NewHistory:
+        await engine.cluster.require(HISTORIES)
+        stored = await engine.topics.edit(key, change)
+    assert stored is not None
+    return stored
 
 
 async def set_attributes(engine: Engine, topic: Topic, changes: Mapping[str, str]) -> Topic:
@@ -102,13 +135,24 @@ async def untag(engine: Engine, topic: Topic, keys: Collection[str]) -> None:
 
 async def delete(engine: Engine, topic: Topic) -> None:
     """Deletes the topic with its subscriptions; their queues stay, but what still waits for a webhook is discarded.
-    Idempotent."""
-    await engine.topics.edit(topic.key, lambda current: None if current and current.uid == topic.uid else current)
+    Idempotent. Raises InvalidState while the topic keeps a history."""
+
+    def change(current: Topic | None) -> Topic | None:
+        if current is None or current.uid != topic.uid:
+            return current
+        if current.history:
+            cure = f"Set its {ARCHIVE_POLICY} to {{}}" if current.is_fifo else f"Remove its tag {HISTORY_TAG}"
+            raise InvalidState("Cannot delete a topic with an ArchivePolicy").hinted(
+                f"The topic keeps a history. {cure} first, which deletes the history."
+            )
+        return None
+
+    await engine.topics.edit(topic.key, change)
     backlog.discard(engine, topic, topic.subscriptions)
 
 
 def _check_effect(engine: Engine, stored: Mapping[str, str], tags: Mapping[str, str]) -> None:
-    """Refuses a new or changed `cqs:` tag, unless the server is strict."""
+    """Refuses a new or changed `cqs:` tag that only queues have, unless the server is strict."""
     for key in [] if engine.tuning.is_strict else list_own_keys(tags):
-        if stored.get(key) != tags[key]:
+        if stored.get(key) != tags[key] and key != HISTORY_TAG:
             raise InvalidParameter(f"Tags Reason: The tag {key!r} has no effect on a topic", "Set it on the queues.")

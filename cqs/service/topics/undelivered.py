@@ -53,13 +53,15 @@ class Subscriber(NamedTuple):
         return replace(copy, group=given.group, dedup_id=dedup_id)
 
 
-async def find_subscribers(engine: Engine, arns: Iterable[str]) -> list[Subscriber]:
-    """Returns those of the subscriptions that still exist and are confirmed. Raises StoreUnavailable."""
+async def find_subscribers(engine: Engine, arns: Iterable[str], *, may_be_pending: bool = False) -> list[Subscriber]:
+    """Returns those of the subscriptions that still exist, and are confirmed unless they `may_be_pending`. Raises
+    StoreUnavailable."""
     found = []
     for arn in arns:
         topic_arn, subscription_id = rules.parse_subscription_arn(arn)
         topic = await topics.find(engine, rules.parse_arn(topic_arn))
-        if topic and (subscription := topic.find_subscription(subscription_id)) and not subscription.is_pending:
+        subscription = topic.find_subscription(subscription_id) if topic else None
+        if topic and subscription and (may_be_pending or not subscription.is_pending):
             found.append(Subscriber(topic, subscription))
     return found
 

@@ -10,8 +10,10 @@ from cqs.api.context import Context
 from cqs.auth.restrictions import is_allowed
 from cqs.auth.topics import attach_subscriber, authorize, authorize_endpoint, authorize_role, check_not_denied
 from cqs.errors import AccessDenied, InvalidParameter, MissingAuthenticationToken, NotFound
+from cqs.model.history import REPLAY_POLICY
 from cqs.model.identity import Mode, Role
 from cqs.model.topic import Subscription, Topic
+from cqs.service.history import replays
 from cqs.service.topics import portability, rules, subscriptions, topics
 from cqs.service.webhooks import confirmation, passwords, policy
 from cqs.shapes import topics as shapes
@@ -112,6 +114,8 @@ async def get_subscription_attributes(
         "PendingConfirmation": str(subscription.is_pending).lower(),
         "ConfirmationWasAuthenticated": str(subscription.is_authenticated).lower(),
     }
+    if REPLAY_POLICY in attributes:
+        attributes["ReplayStatus"] = replays.describe_status(subscription)
     if not subscription.filter_policy:
         del attributes["FilterPolicyScope"]
     return shapes.GetSubscriptionAttributesResponse(attributes=attributes)

@@ -12,6 +12,7 @@ from cqs.model import limits
 from cqs.model.options.tag_names import UNFINISHED
 from cqs.model.topic import Topic, TopicName
 from cqs.service.topics import permissions, portability, rules, topics
+from cqs.service.topics.envelope import format_time
 from cqs.service.webhooks import policy
 from cqs.shapes import topics as shapes
 
@@ -71,6 +72,8 @@ async def get_topic_attributes(
         "SubscriptionsPending": str(pending - cancelled),
         "SubscriptionsDeleted": str(cancelled),
     }
+    if topic.history:
+        attributes["BeginningArchiveTime"] = format_time(topic.history.find_beginning_ms(context.engine.clock.now_ms()))
     return shapes.GetTopicAttributesResponse(attributes=attributes)
 
 

@@ -12,6 +12,7 @@ from cqs.model import limits
 from cqs.model.message_filter import EVERYTHING
 from cqs.model.queue import QueueName
 from cqs.service import queues
+from cqs.service.moves import handles, launch
 from cqs.service.moves import tasks as move_tasks
 from cqs.service.moves.table import MoveTable
 from cqs.store.interface import MoveScope, MoveStatus, MoveTask
@@ -50,7 +51,7 @@ async def test_handle_is_opaque_and_names_the_source() -> None:
     handle = await move_tasks.start(bench.engine, dead.arn, "", 0)
 
     assert json.loads(b64decode(handle))["sourceArn"] == dead.arn
-    assert move_tasks.source_arn_of(handle) == dead.arn
+    assert handles.read_source_arn(handle) == dead.arn
 
 
 @pytest.mark.parametrize(
@@ -284,7 +285,7 @@ async def test_an_ended_task_that_the_store_still_has_is_not_one_of_a_new_queue_
     await bench.create("dead")
     await bench.store.save_move_task(task)
 
-    await move_tasks.load_all(bench.engine)
+    await launch.load_all(bench.engine)
 
     assert bench.engine.moves.newest() == []
 

@@ -1,0 +1,1 @@
+"""The history of topics, and its replay to subscribers."""
