@@ -14,6 +14,7 @@ So the writes of a message are ordered by their meaning, not by when they arrive
 from collections.abc import Iterable
 
 from cqs.model import ids
+from cqs.model.history import DAY_MS, RETENTION_DAYS_MAX
 from cqs.model.limits import RETENTION_S_MAX
 
 INCARNATION_MASK = (1 << ids.INCARNATION_BITS) - 1
@@ -23,6 +24,8 @@ TTL_S_MIN = 60
 TTL_S_MAX = 2 * RETENTION_S_MAX
 """The TTL of a new message. It outlasts any retention, so that an expired message can still be dead-lettered, also
 after an outage."""
+HISTORY_TTL_S = RETENTION_DAYS_MAX * DAY_MS // 1_000 + TTL_S_MAX
+"""The TTL of an entry of a topic's history. It outlasts any retention, which may be raised after the write."""
 
 Place = tuple[int, int]
 """A message's position in its partition: `at` and `incarnation`."""

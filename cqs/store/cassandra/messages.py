@@ -18,6 +18,7 @@ from cqs.model.pool import unpack_digest
 from cqs.store import rows
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.addresses import (
+    HISTORY_TTL_S,
     INCARNATION_MASK,
     TTL_S_MAX,
     by_partition,
@@ -58,29 +59,33 @@ class Messages:
         self._clock = clock
         self.damage = Damage()
 
-    async def append(self, storage_id: int, messages: Sequence[Message], *, confirmed_s: int = 0) -> None:
+    async def append(
+        self, storage_id: int, messages: Sequence[Message], *, confirmed_s: int = 0, is_history: bool = False
+    ) -> None:
         """Stores the messages, and returns once that is durable. `confirmed_s`: how many seconds to keep the proof that
         these were stored; 0 writes none. A message that is stored long after its address was made, as when this process
-        was paused, is also recorded as late, so that scans find it."""
+        was paused, is also recorded as late, so that scans find it. The entries of a history live longer, and are
+        never late, since their scans skip nothing."""
         if not messages:
             return
         began_ms = now_ms = self._clock.now_ms()
         addresses = [message.address for message in messages]
-        if min(addresses) >> _MS_SHIFT < now_ms - LATE_MS:
+        if min(addresses) >> _MS_SHIFT < now_ms - LATE_MS and not is_history:
             await self._late.announce(storage_id, addresses)
             now_ms = self._clock.now_ms()
         lanes: dict[int, list[Write]] = {}
         weight = 0
         for message in messages:
             partition = (message.address & rows.TAIL_MASK) >> ids.INCARNATION_BITS
-            lanes.setdefault(partition, []).append(insert := _insert(storage_id, partition, message, now_ms))
+            insert = _insert(storage_id, partition, message, now_ms, is_history)
+            lanes.setdefault(partition, []).append(insert)
             weight += insert.weight
             if confirmed_s:
                 lanes[partition].append(_confirm(storage_id, partition, message.address, confirmed_s))
         if (size := weight // len(messages)) > self.bodies.estimates.get(storage_id, -1):
             self.bodies.expect(storage_id, size)
         await self._write(Line.CLAIMED if confirmed_s else Line.SENDS, storage_id, lanes)
-        if self._clock.now_ms() - began_ms > LATE_MS_MAX - LATE_MS:
+        if self._clock.now_ms() - began_ms > LATE_MS_MAX - LATE_MS and not is_history:
             with after_a_write("The messages were stored late, and that could not be noted."):
                 await self._late.announce(storage_id, addresses)
 
@@ -170,7 +175,7 @@ def to_stored(address: int, columns: Row) -> Stored:
     return Stored(address, sent_ms, visible_ms or 0, group, sequence or 0, None)
 
 
-def _insert(storage_id: int, partition: int, message: Message, now_ms: int) -> Write:
+def _insert(storage_id: int, partition: int, message: Message, now_ms: int, is_history: bool) -> Write:
     """Returns the message's insert, which weighs as much as its contents."""
     try:
         # A node of any version may store a FIFO or keyed message again, and must write the same bytes.
@@ -192,7 +197,7 @@ def _insert(storage_id: int, partition: int, message: Message, now_ms: int) -> W
         UNSET if meta is None else meta,
         body,
         made_ms * 1_000,
-        TTL_S_MAX if now_ms - made_ms < 1_000 else remaining_ttl_s(address, now_ms),
+        HISTORY_TTL_S if is_history else TTL_S_MAX if now_ms - made_ms < 1_000 else remaining_ttl_s(address, now_ms),
     )
     return Write(cql.INSERT_MESSAGE, values, len(body) + len(meta or b""))
 

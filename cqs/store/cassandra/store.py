@@ -140,11 +140,14 @@ class CassandraStore:
         if not self._is_open:
             raise StoreUnavailable(CLOSED)
         if not queue.settings.is_fifo:
-            await self.messages.append(queue.storage_id, messages)
+            await self.messages.append(queue.storage_id, messages, is_history=queue.is_history)
             return
         addresses = [message.address for message in messages]
         await self._confirm_by(
-            addresses, lambda kept_s: self.messages.append(queue.storage_id, messages, confirmed_s=kept_s)
+            addresses,
+            lambda kept_s: self.messages.append(
+                queue.storage_id, messages, confirmed_s=kept_s, is_history=queue.is_history
+            ),
         )
 
     async def confirm(self, queue: Queue, addresses: Sequence[int]) -> None:
