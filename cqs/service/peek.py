@@ -93,8 +93,8 @@ async def peek(
     Browsing costs only what the page costs: it looks at `scan_max` positions roughly in queue order (see
     `QueueCache.browse`), and `after` is the one its previous page returned. `bytes_max` replaces PAGE_BYTES_MAX. Raises
     InvalidParameterValue, CacheUnavailable, StoreUnavailable."""
-    _check("MaxResults", count_max, COUNT_MAX)
-    _check("ScanLimit", scan_max, SCAN_MAX)
+    check_number("MaxResults", count_max, COUNT_MAX)
+    check_number("ScanLimit", scan_max, SCAN_MAX)
     limit = count_max if wanted.is_empty and not is_browsing else scan_max
     if is_by_zone(queue, wanted):
         is_whole = msgspec.structs.replace(wanted, group=None, tenant=None).is_empty
@@ -292,7 +292,8 @@ async def load(engine: Engine, queue: Queue, placed: Sequence[tuple[Entry, int]]
     }
 
 
-def _check(parameter: str, value: int, value_max: int) -> None:
+def check_number(parameter: str, value: int, value_max: int) -> None:
+    """Raises InvalidParameterValue unless the value is from 1 to `value_max`."""
     if not 1 <= value <= value_max:
         raise InvalidParameterValue.of(value, parameter, f"Must be between 1 and {value_max}, if provided.")
 

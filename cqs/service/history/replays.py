@@ -58,17 +58,23 @@ async def start(engine: Engine, topic: Topic, subscription: Subscription, span: 
     rules.check_replay(topic, span)
     if subscription.is_pending:
         raise InvalidParameter(f"SubscriptionArn Reason: {subscription.label} is not confirmed")
-    if not 0 <= span.rate <= limits.MOVE_RATE_MAX:
-        raise InvalidParameterValue(f"The rate must be from 1 to {limits.MOVE_RATE_MAX} messages a second.")
-    if span.since_ms > engine.clock.now_ms() + rules.START_AHEAD_MS_MAX or span.since_ms > (span.until_ms or 1 << 62):
-        raise InvalidParameterValue(
-            'The time "since" is in the future or after the time "until", so nothing can match.'
-        )
+    check_span(engine, span)
     await engine.cluster.require(HISTORIES)
     handle = handles.write(handles.draw_id(engine.rng), topic.build_arn(subscription))
     task = await _build_task(engine, topic, subscription, span, handle, "")
     await launch.launch(engine, task)
     return handle
+
+
+def check_span(engine: Engine, span: Span) -> None:
+    """Raises InvalidParameterValue for a rate or a range of time that no replay can have."""
+    until_ms = 1 << 62 if span.until_ms is None else span.until_ms - 1
+    if not 0 <= span.rate <= limits.MOVE_RATE_MAX:
+        raise InvalidParameterValue(f"The rate must be from 1 to {limits.MOVE_RATE_MAX} messages a second.")
+    if span.since_ms > engine.clock.now_ms() + rules.START_AHEAD_MS_MAX or span.since_ms > until_ms:
+        raise InvalidParameterValue(
+            'The time "since" is in the future or not before the time "until", so nothing can match.'
+        )
 
 
 async def _build_task(

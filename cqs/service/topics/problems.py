@@ -7,7 +7,10 @@ from cqs.auth import topics as access
 from cqs.model.identity import Mode
 from cqs.model.queue import Queue, QueueName, name_of_arn
 from cqs.model.topic import Subscription, Topic
+from cqs.service.history.rules import read_span
 from cqs.service.webhooks import backlog
+
+PAUSED = "is paused by the EndingPoint of its ReplayPolicy"
 
 
 def find_problem(
@@ -24,7 +27,7 @@ def find_problem(
     its host."""
     if subscription.is_queue:
         name = name_of_arn(subscription.endpoint)
-        return access.find_problem(mode, topic, get_queue(name) if name else None, now_ms)
+        return access.find_problem(mode, topic, get_queue(name) if name else None, now_ms) or _find_pause(subscription)
     if not subscription.is_webhook:
         return ""
     if not access.may_call(mode, topic, subscription):
@@ -33,5 +36,9 @@ def find_problem(
     failure = queue.tags.get(backlog.FAILURE_TAG, "") if queue else ""
     if subscription.is_cancelled:
         return "was unsubscribed by a visit to its UnsubscribeURL"
-    problem = "is not confirmed" if subscription.is_pending else "fails" if failure else ""
+    problem = "is not confirmed" if subscription.is_pending else "fails" if failure else _find_pause(subscription)
     return f"{problem}: {failure}" if failure and not is_brief else problem
+
+
+def _find_pause(subscription: Subscription) -> str:
+    return PAUSED if subscription.replay and read_span(subscription).until_ms else ""

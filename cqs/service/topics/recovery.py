@@ -28,7 +28,7 @@ from cqs.service.message_rules import MessageInput
 from cqs.service.moves import scope
 from cqs.service.moves import tasks as move_tasks
 from cqs.service.topics import kept, topics
-from cqs.service.topics.problems import find_problem
+from cqs.service.topics.problems import PAUSED, find_problem
 from cqs.service.topics.undelivered import Subscriber
 from cqs.service.webhooks import backlog
 from cqs.service.webhooks.backlog import Form
@@ -142,7 +142,7 @@ class Recovery:
         if subscription.is_pending:
             problem = self._find_problem(target) or "is not confirmed"
             raise InvalidParameterValue(f"{subscription.label} {problem.removesuffix('.')}.")
-        if subscription.is_queue and (problem := self._find_problem(target)):
+        if subscription.is_queue and (problem := self._find_problem(target)) not in ("", PAUSED):
             raise InvalidParameterValue(f"The queue {subscription.endpoint} {problem}.")
         return target
 
