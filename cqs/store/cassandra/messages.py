@@ -175,7 +175,7 @@ def to_stored(address: int, columns: Row) -> Stored:
     return Stored(address, sent_ms, visible_ms or 0, group, sequence or 0, None)
 
 
-def _insert(storage_id: int, partition: int, message: Message, now_ms: int, is_history: bool) -> Write:
+def _insert(storage_id: int, partition: int, message: Message, now_ms: int, is_history: bool = False) -> Write:
     """Returns the message's insert, which weighs as much as its contents."""
     try:
         # A node of any version may store a FIFO or keyed message again, and must write the same bytes.
