@@ -143,8 +143,8 @@ PAST_BACKOFFS = Feature(
 HISTORIES = Feature(
     "histories", "The histories of topics need", 8, False,
     ("Queue.is_history", "Topic.history", "History.since_ms", "History.retention_ms", "Subscription.replay",
-     "Replay.id", "Replay.stage", "Replay.joined_ms", "Replay.horizon_ms", "Replay.late_ids", "Stage.READING",
-     "Stage.JOINING", "Stage.COMPLETED", "Stage.FAILED", "MoveTask.replay", "ReplayScope.subscription_arn",
+     "Replay.id", "Replay.stage", "Replay.joined_ms", "Replay.horizon_ms", "Replay.late_ids", "Stage.reading",
+     "Stage.joining", "Stage.completed", "Stage.failed", "MoveTask.replay", "ReplayScope.subscription_arn",
      "ReplayScope.since_ms", "ReplayScope.until_ms", "ReplayScope.cutoff", "ReplayScope.replay_id", "ReplayScope.count",
      "ReplayScope.start_id", "ReplayScope.last_sequence", "ReplayScope.last_id"),
 )  # fmt: skip

@@ -216,7 +216,7 @@ class CensusRecorder:
             self._report(error, _INVENTORY)
             return
         report_success(_INVENTORY)
-        shapes = {queue.uid: (queue.generation, queue.shard_count) for queue in queues}
+        shapes = {queue.uid: (queue.generation, queue.shard_count) for queue in queues if not queue.is_history}
         for inventory in build_inventories(read_ms, shapes, ((key.account, key.name) for key in self._unreadable)):
             self._journal.record_inventory(encode_inventory(inventory))
             await self._engine.clock.sleep(0)

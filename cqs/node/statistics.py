@@ -353,6 +353,8 @@ async def snapshot(engine: Engine, *, is_public: bool = False) -> Snapshot:
     }
     if depths is not None:
         gauges[d.TOPIC_KEPT] = {(key.account, key.name): count for key, count in metrics.kept_copies.items()}
+        for place, gauge in enumerate(d.TOPIC_HISTORY):
+            gauges[gauge] = {(key.account, key.name): size[place] for key, size in metrics.history_sizes.items()}
         queues = filter(None, (engine.registry.of_uid(depth.uid) for depth in depths))
         gauges[d.QUEUE_PAUSED] = {(one.account, one.name): one.is_paused(now_ms) for one in queues}
         gauges[d.QUEUE_HELD_BACK] = {

@@ -64,6 +64,7 @@ from cqs.service import archive_rules, revisibility
 from cqs.service.access_check import read_engine
 from cqs.service.datacenters import identities, reconciliation
 from cqs.service.engine import Engine
+from cqs.service.history import upkeep
 from cqs.service.moves import runner as move_runner
 from cqs.service.shards import autoscaler
 from cqs.service.shards import drain as shard_drain
@@ -208,6 +209,7 @@ def build_loops(engine: Engine) -> list[Loop]:
         identities.build_loop(engine),
         shard_drain.build_loop(engine),
         kept.build_loop(engine),
+        upkeep.build_loop(engine),
         autoscaler.build_loop(engine),
         *statistics.build_loops(engine, node_parts.build_failure_finder(engine)),
         *engine.coherence.build_loops(),

@@ -13,6 +13,7 @@ from itertools import chain
 from msgspec.structs import replace
 
 from cqs.errors import CqsError, InvalidParameterValue, QueueDoesNotExist, UnsupportedOperation
+from cqs.model.history import HISTORY_TAG
 from cqs.model.options.table import ARCHIVE, DELIVERY, FLOW_TAGS, PAUSED, POOL, POOL_TAGS, SHARDS, TAGS
 from cqs.model.options.tag_names import SET_ASIDE, list_own_keys, set_aside
 from cqs.model.queue import Queue, QueueName
@@ -39,7 +40,7 @@ async def settle(engine: Engine, declared_archives: Mapping[QueueName, str | Non
     warnings = list(chain.from_iterable(await run_concurrently(calls, QUEUES_AT_ONCE)))
     with suppress(CqsError):  # No message depends on these.
         for topic in await topics.list_all(engine):
-            if keys := list_own_keys(topic.tags):
+            if keys := _list_ignored(topic):
                 await topics.edit(engine, topic, _set_aside_all)
                 warnings += [f"topic {topic.arn}: {_describe_set_aside(key, 'A topic ignores it.')}" for key in keys]
     return warnings
@@ -111,8 +112,13 @@ async def _set_aside(engine: Engine, queue: Queue, keys: Collection[str]) -> Que
     return await edit(engine, queue, change)
 
 
+def _list_ignored(topic: Topic) -> list[str]:
+    is_history_tagged = topic.history and not topic.is_fifo
+    return [key for key in list_own_keys(topic.tags) if not (key == HISTORY_TAG and is_history_tagged)]
+
+
 def _set_aside_all(topic: Topic) -> Topic:
-    return replace(topic, tags=set_aside(topic.tags, list_own_keys(topic.tags)))
+    return replace(topic, tags=set_aside(topic.tags, _list_ignored(topic)))
 
 
 def _describe_set_aside(key: str, reason: str) -> str:

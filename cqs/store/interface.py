@@ -348,6 +348,8 @@ class Catalog(Protocol):
 
 
 MOVE_TASKS_KEPT = 10
+REPLAY_KEPT_MS = 14 * 86_400_000
+"""For how long after its start a replay that has ended is listed."""
 DROPPED_KEPT_MS = 3_600_000
 
 

@@ -37,8 +37,12 @@ class _WrappedTopic(msgspec.Struct):
     topic: Topic
 
 
+def is_wrapped(text: str) -> bool:
+    return text.startswith('{"format"')
+
+
 def _decode_topic(text: str) -> Topic:
-    if text.startswith('{"format"'):
+    if is_wrapped(text):
         return msgspec.json.decode(text, type=_WrappedTopic).topic
     return msgspec.json.decode(text, type=Topic)
 
@@ -48,7 +52,7 @@ def _encode_subscription(one: Subscription) -> str:
 
 
 def _decode_subscription(text: str) -> Subscription:
-    return _decode_wrapped(text).subscription if text.startswith('{"format"') else _decode_plain(text)
+    return _decode_wrapped(text).subscription if is_wrapped(text) else _decode_plain(text)
 
 
 _decode_plain, _decode_wrapped = msgspec.json.Decoder(Subscription).decode, msgspec.json.Decoder(_Wrapped).decode

@@ -25,6 +25,8 @@ from cqs.store.interface import Stored
 
 DETAILS = "AWS.cqs.publish"
 """The name of an entry's last attribute, which holds its `Details`. No publisher may use a name with this prefix."""
+IN_USE = "histories"
+"""The name of a checkpoint that exists once the store has had a history."""
 READ_COUNT_MAX, READ_BYTES_MAX = 100, 4 << 20
 """The limits of the entries that are read together."""
 
@@ -104,9 +106,10 @@ async def create_queue(engine: Engine, compiled: CompiledTopic) -> None:
         async with engine.topics.locks[compiled.topic.uid]:
             if not compiled.has_history_queue:
                 queue = compiled.topic.as_history()
-                compiled.has_history_queue = bool(
-                    await engine.store.find(queue.key) or await engine.store.create(queue)
-                )
+                if await engine.store.find(queue.key) is None:
+                    await engine.store.replace_checkpoint(IN_USE, "", "in use")
+                    await engine.store.create(queue)
+                compiled.has_history_queue = True
 
 
 def find_start(engine: Engine, topic: Topic, since_ms: int = 0) -> int:

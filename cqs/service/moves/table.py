@@ -11,16 +11,13 @@ import msgspec
 from cqs.coherence.registry import Registry
 from cqs.errors import InvalidParameterValue, OverLimit
 from cqs.model import limits
-from cqs.model.history import DAY_MS
 from cqs.model.queue import Queue, QueueName
-from cqs.store.interface import MOVE_TASKS_KEPT, MoveStatus, MoveTask
+from cqs.store.interface import MOVE_TASKS_KEPT, REPLAY_KEPT_MS, MoveStatus, MoveTask
 
 RUNNING_ALREADY = (
     "There is already a task running. Only one active task is allowed for a source queue arn at a given time."
 )
 ACTIVE = frozenset({MoveStatus.RUNNING, MoveStatus.CANCELLING})
-REPLAY_KEPT_MS = 14 * DAY_MS
-"""For how long after its start a replay that has ended is listed."""
 
 
 def source_of(task: MoveTask, registry: Registry) -> Queue | None:

@@ -16,7 +16,7 @@ from cqs.model.layout import UID_BITS
 from cqs.model.options.tag_names import list_own_keys
 from cqs.model.topic import Topic, TopicName
 from cqs.service.engine import Engine
-from cqs.service.history import replays
+from cqs.service.history import replays, upkeep
 from cqs.service.history import rules as history_rules
 from cqs.service.topics import rules
 from cqs.service.webhooks import backlog
@@ -149,6 +149,9 @@ async def delete(engine: Engine, topic: Topic) -> None:
 
     await engine.topics.edit(topic.key, change)
     backlog.discard(engine, topic, topic.subscriptions)
+    with suppress(CqsError):  # The topic is gone, and the leader discards what is left.
+        if history := await engine.store.find(topic.as_history().key):
+            await upkeep.discard(engine, history)
 
 
 def _check_effect(engine: Engine, stored: Mapping[str, str], tags: Mapping[str, str]) -> None:

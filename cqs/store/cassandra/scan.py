@@ -200,6 +200,8 @@ class Scanner:
         background."""
         storage_id = queue.storage_id
         self.chores.start(self.reader.tombstones.record(storage_id, sample), "low_water_mark_not_saved")
+        if queue.is_history:  # Its scans go by no gaps.
+            return
         is_free = len(self._advancing) < ADVANCES_AT_ONCE and storage_id not in self._advancing
         if is_free and storage_id not in self._advanced and choose_sample(sample, ADVANCE_AFTER * self.partition_count):
             self._advancing.add(storage_id)

@@ -9,8 +9,9 @@ import sqlite3
 import msgspec
 
 from cqs.model.queue import GENERATION_BITS, Queue, QueueName
+from cqs.model.topic import HISTORY_ACCOUNT
 from cqs.store.definitions import Definitions, choose_format, decode_queue, encode_queue, list_storage_ids
-from cqs.store.interface import DROPPED_KEPT_MS, MOVE_TASKS_KEPT, ClockState, MoveTask
+from cqs.store.interface import DROPPED_KEPT_MS, MOVE_TASKS_KEPT, REPLAY_KEPT_MS, ClockState, MoveTask
 from cqs.store.sqlite import schema
 
 _encode = msgspec.json.Encoder().encode
@@ -32,6 +33,12 @@ def read_storage_ids(connection: sqlite3.Connection) -> set[int]:
     """Returns the storage ids of all queues, also those whose definitions can't be read: their messages are no
     garbage."""
     return list_storage_ids(connection.execute("SELECT uid, generation, definition FROM queues"))
+
+
+def list_history_ids(connection: sqlite3.Connection) -> set[int]:
+    """Returns the storage ids of the histories of topics."""
+    found = connection.execute("SELECT uid FROM queues WHERE account = ?", (HISTORY_ACCOUNT,))
+    return {uid << GENERATION_BITS for (uid,) in found}
 
 
 def find(connection: sqlite3.Connection, key: QueueName) -> Queue | None:
@@ -78,8 +85,8 @@ def save(connection: sqlite3.Connection, queue: Queue) -> int | None:
 
 def drop(connection: sqlite3.Connection, queue: Queue, now_ms: int) -> set[int]:
     """Deletes the queue, and returns the storage ids whose messages are now garbage; none when the queue was gone
-    already. Also deletes the move tasks of all deleted queues: a task that runs now is saved once more, when it
-    fails."""
+    already. Also deletes the move tasks of all deleted queues, and old replays: a task that runs now is saved once
+    more."""
     key = (queue.account, queue.name)
     delete = "DELETE FROM queues WHERE account = ? AND name = ? AND uid = ? RETURNING uid, generation, definition"
     garbage = list_storage_ids(connection.execute(delete, (*key, queue.uid)))
@@ -89,6 +96,8 @@ def drop(connection: sqlite3.Connection, queue: Queue, now_ms: int) -> set[int]:
     connection.execute(
         "DELETE FROM move_tasks WHERE NOT EXISTS"
         " (SELECT 1 FROM queues WHERE account = move_tasks.account AND name = move_tasks.name)"
+        " AND (account != ? OR started_ms < ?)",
+        (HISTORY_ACCOUNT, now_ms - REPLAY_KEPT_MS),
     )
     connection.execute("DELETE FROM dropped WHERE dropped_ms <= ?", (now_ms - DROPPED_KEPT_MS,))
     connection.execute("INSERT OR REPLACE INTO dropped VALUES (?, ?, ?)", (*key, now_ms))

@@ -11,6 +11,8 @@ is the thread or process that makes all commits.
              looked at every RETRY_S: where the messages themselves filled it, nothing else makes space again
     quiet    a busy server would soon need its free pages and its WAL again. One with at most QUIET_COMMITS_MAX commits
              in QUIET_S returns all free pages in the same steps, and cuts the WAL, if either is above SPARE_PAGES_MAX
+    check    a start walks all messages to find damage, unless the file has a topic's history, which may be huge. Then
+             that walk is made here, a page at a time
 
 Work that is unfinished at a stop is found again at the next start.
 """
@@ -32,11 +34,12 @@ from cqs.store.sqlite.dedup import delete_claims, delete_gone_sequences
 from cqs.store.sqlite.errors import translate_error
 from cqs.store.sqlite.executors import Executors
 from cqs.store.sqlite.jobs import Checkpoint, Trim, WalAlarm, Work
-from cqs.store.sqlite.scans import find_garbage
+from cqs.store.sqlite.scans import check_page, find_garbage
 from cqs.store.sqlite.schema import PAGE_BYTES
+from cqs.util.aio import cancel_all
 from cqs.util.clock import Clock
 from cqs.util.failures import report_progress
-from cqs.util.loops import Loop
+from cqs.util.loops import DONE, Loop, Sleep
 
 WAL_PAGES_MAX = 4_000
 GARBAGE_BATCH = 256
@@ -47,6 +50,7 @@ VACUUM_PAGES = 128
 RETRY_S = 5.0
 QUIET_S, QUIET_COMMITS_MAX = 4.0, 10
 SPARE_PAGES_MAX = 512
+CHECK_PAUSE_S, CHECK_RETRY_S = 0.02, 30.0
 
 
 class Maintenance:
@@ -65,6 +69,7 @@ class Maintenance:
         self._wake = asyncio.Event()
         self._rest = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
+        self._checking: list[asyncio.Task[None]] = []
 
     def start(self, garbage: Collection[int], gone_claims: Sequence[int]) -> None:
         """Starts the background task. `garbage` has the storage ids under which purged and deleted queues have left
@@ -79,8 +84,21 @@ class Maintenance:
         effect, event = "The disk's space is not freed.", "store_upkeep_failed"
         return Loop("sqlite maintenance", effect, self._step, RETRY_S, first_s=0, wake=self._wake, event=event)
 
+    def start_check(self) -> None:
+        """Starts to walk the messages once. Damage is reported for as long as the walk can't pass it."""
+        after: int | None = 0
+
+        async def step() -> Sleep:
+            nonlocal after
+            after = await self._executors.read(partial(check_page, after or 0))
+            return DONE if after is None else Sleep(CHECK_PAUSE_S)
+
+        effect, event = "Messages in a damaged part of the file may not be delivered.", "store_upkeep_failed"
+        self._checking = [Loop("sqlite check", effect, step, CHECK_RETRY_S, first_s=0, event=event).start()]
+
     async def stop(self) -> None:
         """Ends the task, and leaves unfinished work to the next start. Idempotent."""
+        await cancel_all(self._checking)
         if self._task is not None:
             self._task.cancel()
             with suppress(asyncio.CancelledError):

@@ -5,7 +5,7 @@ touches neither the table of messages nor the entries of other queues.
 """
 
 import sqlite3
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 from cqs.model import ids
 from cqs.store import rows
@@ -47,10 +47,41 @@ def read_last_sequences(connection: sqlite3.Connection) -> dict[int, int]:
     found = connection.execute("SELECT queue, max(sequence), count(*) FROM messages GROUP BY queue").fetchall()
     (stored,) = connection.execute("SELECT count(*) FROM messages NOT INDEXED").fetchone()
     if stored != sum(count for _, _, count in found):
-        error = sqlite3.DatabaseError("its messages and their index differ")
-        error.sqlite_errorcode = sqlite3.SQLITE_CORRUPT
-        raise error
+        raise _build_mismatch()
     return {storage_id: sequence for storage_id, sequence, _ in found}
+
+
+def seek_last_sequences(history_ids: Collection[int], connection: sqlite3.Connection) -> dict[int, int]:
+    """Returns what `read_last_sequences` does, but reads only the index, and only the last entry of each history. A
+    topic's last sequence number is stored with its claims. `check_page` makes up for the check."""
+    sequences: dict[int, int] = {}
+    following, storage_id = "SELECT min(queue) FROM messages WHERE queue > ?", -1
+    last = "SELECT sequence FROM messages WHERE queue = ? ORDER BY id DESC LIMIT 1"
+    while (storage_id := connection.execute(following, (storage_id,)).fetchone()[0]) is not None:
+        select = last if storage_id in history_ids else "SELECT max(sequence) FROM messages WHERE queue = ?"
+        (sequences[storage_id],) = connection.execute(select, (storage_id,)).fetchone()
+    return sequences
+
+
+def check_page(after: int, connection: sqlite3.Connection) -> int | None:
+    """Checks that the index has the next PAGE messages of the table after this id. Returns the last id, or None at the
+    end. Raises sqlite3.Error."""
+    last: int | None
+    last, missing = connection.execute(
+        "SELECT max(id), sum(NOT EXISTS"
+        " (SELECT 1 FROM messages INDEXED BY messages_by_queue WHERE queue = page.queue AND id = page.id))"
+        " FROM (SELECT id, queue FROM messages NOT INDEXED WHERE id > ? ORDER BY id LIMIT ?) page",
+        (after, PAGE),
+    ).fetchone()
+    if missing:
+        raise _build_mismatch()
+    return last
+
+
+def _build_mismatch() -> sqlite3.DatabaseError:
+    error = sqlite3.DatabaseError("its messages and their index differ")
+    error.sqlite_errorcode = sqlite3.SQLITE_CORRUPT
+    return error
 
 
 def find_garbage(storage_ids: Sequence[int], limit: int, connection: sqlite3.Connection) -> list[int]:

@@ -168,11 +168,15 @@ def create_or_check(connection: sqlite3.Connection, path: Path) -> None:
     connection.executescript(ADDITIONS)
 
 
+def has_index(connection: sqlite3.Connection) -> bool:
+    return bool(connection.execute("SELECT 1 FROM sqlite_master WHERE name = 'messages_by_queue'").fetchone())
+
+
 def add_index(connection: sqlite3.Connection, path: Path) -> str:
     """Adds the index by queue to an older file that lacks it. Returns why it could not, or "". On a full disk the
     server must still start, and the index must not take the space that deletes need: without it, scans are right but
     read the table."""
-    if connection.execute("SELECT 1 FROM sqlite_master WHERE name = 'messages_by_queue'").fetchone():
+    if has_index(connection):
         return ""
     (count,) = connection.execute("SELECT count(*) FROM messages").fetchone()
     disk, needed = os.statvfs(path), count * _INDEXING_BYTES + WAL_KEPT_BYTES

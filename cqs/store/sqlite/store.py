@@ -95,7 +95,10 @@ class SqliteStore:
 
     async def _load(self, executors: Executors) -> None:
         living = await executors.read(catalog.read_storage_ids)
-        sequences = await executors.read(scans.read_last_sequences)
+        histories = await executors.read(catalog.list_history_ids)
+        is_quick = bool(histories) and await executors.read(schema.has_index)
+        read = partial(scans.seek_last_sequences, histories) if is_quick else scans.read_last_sequences
+        sequences = await executors.read(read)
         gone = await executors.read(lambda db: dedup.load(db, dedup.read_owners(db), self._claims))
         self._nonempty = [storage_id for storage_id in sequences if storage_id in living]
         for storage_id in self._nonempty:
@@ -104,6 +107,8 @@ class SqliteStore:
             self.recent_sends.resume(*await executors.read(sends.read_bounds))
         self._maintenance = Maintenance(executors, self.recent_sends, self._clock)
         self._maintenance.start(sequences.keys() - living, gone)
+        if is_quick:
+            self._maintenance.start_check()
 
     async def close(self) -> None:
         if self._commits is None or self._executors is None or self._maintenance is None:

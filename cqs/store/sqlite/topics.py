@@ -6,8 +6,10 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
 
+from cqs.model.features import HISTORIES
 from cqs.model.topic import Topic, TopicName
 from cqs.store import topic_rows
+from cqs.store.sqlite import schema
 
 _SELECT = f"SELECT {topic_rows.COLUMNS} FROM topics"
 _OF_TOPIC = "WHERE account = ? AND name = ?"
@@ -60,6 +62,8 @@ def _update(
     if read_version(key, connection) != version:
         return False
     own = key.account, key.name
+    if topic_rows.is_wrapped(str(rows[0][-1])):
+        schema.raise_version(connection, HISTORIES.format)
     with _erasing(connection):
         connection.executemany("INSERT OR REPLACE INTO topics VALUES (?, ?, ?, ?, ?)", [(*own, *row) for row in rows])
     connection.executemany(f"DELETE FROM topics {_OF_TOPIC} AND subscription = ?", [(*own, id_) for id_ in deleted])

@@ -139,6 +139,10 @@ TOPIC_KEPT = _declare(
     labels=TOPIC_LABELS,
     scope=Scope.SHARED,
 )
+TOPIC_HISTORY = (
+    _depth("topic_history_messages", "Messages in the topic's history, counted once a minute.", labels=TOPIC_LABELS),
+    _depth("topic_history_bytes", "Size of the messages in the topic's history.", labels=TOPIC_LABELS),
+)
 
 MESSAGE_SIZE = _declare(
     "cqs_message_size_bytes", Kind.HISTOGRAM, "Size of sent messages, including attributes.", labels=QUEUE_LABELS,

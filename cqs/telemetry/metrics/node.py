@@ -72,6 +72,8 @@ class NodeMetrics:
         self.list_public_troubles: Callable[[], Sequence[str]] = tuple
         """Returns the same problems in words that any caller may see."""
         self.unserved = UnservedQueues()
+        self.history_sizes: Mapping[TopicName, tuple[int, int]] = {}
+        """The messages and bytes in each topic's history, as the leader last counted them."""
         self.kept_copies: Mapping[TopicName, int] = {}
         """By topic, how many copies of published messages were refused and wait to be sent again."""
         self.rankings: dict[int, Ranking] = {}
