@@ -271,7 +271,9 @@ class MemoryStore:
         while self._dropped and next(iter(self._dropped.values())) <= now_ms - DROPPED_KEPT_MS:
             self._dropped.popitem(last=False)
         self._dropped[queue.key] = now_ms
-        self._tasks = {handle: task for handle, task in self._tasks.items() if task.replay or task.source in self._queues}
+        self._tasks = {
+            handle: task for handle, task in self._tasks.items() if task.replay or task.source in self._queues
+        }
         for shard in known.list_shards():
             self._claims.forget(shard.shard_uid)
         self._forget(known)

@@ -195,6 +195,7 @@ class TestInMemory(HistoryContract):
     async def test_a_clock_that_jumps_ahead_deletes_nothing(self, site):
         topic = await create_with_history(site.bench)
         await publish(site.bench, topic, "a")
+        await site.bench.engine.coherence.clock_guard.start()
         site.bench.clock.set_ms(site.bench.clock.now_ms() + 2 * DAY_MS)
 
         assert (await tend(site, topic))[0] == ["a"]
@@ -247,5 +248,7 @@ class TestOnCassandra(HistoryContract, RestartContract):
 
         select = "SELECT TTL(body) FROM messages WHERE queue_id = %s AND row = %s"
         (stored,) = await list_stored(site, topic)
-        ((ttl_s,),) = await ask_one_replica(site.raw.session, select, (topic.storage_id, ids.partition_of(stored.address)))
+        ((ttl_s,),) = await ask_one_replica(
+            site.raw.session, select, (topic.storage_id, ids.partition_of(stored.address))
+        )
         assert ttl_s > 365 * 86_400

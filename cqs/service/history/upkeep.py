@@ -34,7 +34,7 @@ from cqs.telemetry.metrics.queues import OTHER
 from cqs.util.failures import isolate, report_progress
 from cqs.util.loops import Loop, Sleep
 
-PERIOD_S, BUSY_PERIOD_S = 60.0, 1.0
+PERIOD_S, BUSY_PERIOD_S = 60.0, 5.0
 SETTLED_MS = 30_000
 """How long after the time in its address an entry is taken to be stored, whichever node's clock gave that time."""
 TURN_S, READ_S = 5.0, 0.5

@@ -66,7 +66,6 @@ def seek_last_sequences(history_ids: Collection[int], connection: sqlite3.Connec
 def check_page(after: int, connection: sqlite3.Connection) -> int | None:
     """Checks that the index has the next PAGE messages of the table after this id. Returns the last id, or None at the
     end. Raises sqlite3.Error."""
-    last: int | None
     last, missing = connection.execute(
         "SELECT max(id), sum(NOT EXISTS"
         " (SELECT 1 FROM messages INDEXED BY messages_by_queue WHERE queue = page.queue AND id = page.id))"
@@ -75,7 +74,7 @@ def check_page(after: int, connection: sqlite3.Connection) -> int | None:
     ).fetchone()
     if missing:
         raise _build_mismatch()
-    return last
+    return None if last is None else int(last)
 
 
 def _build_mismatch() -> sqlite3.DatabaseError:
