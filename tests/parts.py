@@ -4,7 +4,7 @@ import re
 
 PARTS = {
     "drills-nodes": r"drills/test_drills\.py.*2 nodes",
-    "drills-datacenters": r"drills/test_(datacenters|partition|topics|webhooks)\.py",
+    "drills-datacenters": r"drills/test_(datacenters|partition|replays|topics|webhooks)\.py",
     "drills-pair": r"drills/test_(pair|unnoticed)\.py",
     "drills-rings": r"drills/test_(rings|maintenance|repair_age|missed_repair|late_repair)\.py",
     "drills-overload": r"drills/test_overload\.py",

@@ -8,7 +8,7 @@ from typing import Any, Self
 from urllib.parse import urlencode
 from xml.etree import ElementTree
 
-SNS_ACTIONS = ("CreateTopic", "Subscribe", "Unsubscribe", "Publish")
+SNS_ACTIONS = ("CreateTopic", "Subscribe", "Unsubscribe", "Publish", "GetSubscriptionAttributes")
 FORM = "application/x-www-form-urlencoded"
 
 
@@ -28,8 +28,10 @@ def encode_sns(action: str, members: dict[str, Any]) -> str:
 
 
 def decode_sns(body: str | bytes) -> dict[str, Any]:
-    """The texts of a response by the names of their elements, without the request's id."""
-    texts = {one.tag.rpartition("}")[2]: one.text for one in ElementTree.fromstring(body).iter() if not len(one)}
+    """The texts of a response by the names of their elements, or of their attributes, without the request's id."""
+    root = ElementTree.fromstring(body)
+    texts = {one.tag.rpartition("}")[2]: one.text for one in root.iter() if not len(one)}
+    texts |= {one.findtext("{*}key", ""): one.findtext("{*}value") for one in root.iterfind(".//{*}entry")}
     return {name: text for name, text in texts.items() if name != "RequestId"}
 
 

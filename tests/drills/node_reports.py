@@ -16,6 +16,7 @@ _PIPELINED = re.compile(r"^cqs_calls_pipelined_total\S* (\S+)", re.MULTILINE)
 _SHED = re.compile(r"^cqs_calls_shed_total\S* (\S+)", re.MULTILINE)
 _STALLED = re.compile(r'^cqs_stalled_seconds{.*queue="([^"]*)"', re.MULTILINE)
 _STANDBYS = re.compile(r"^cqs_standby_servers (\S+)", re.MULTILINE)
+_LEADER = re.compile(r"^cqs_leader\S* (\S+)", re.MULTILINE)
 _BUG = re.compile(r'"(unexpected_error|loop_died|store_answer_rejected)".*|"trouble".*Background work keeps failing.*')
 
 
@@ -36,6 +37,11 @@ def count_shed(nodes: Sequence[ApiNode]) -> int:
 
 def _sum_up(metric: re.Pattern[str], nodes: Sequence[ApiNode]) -> int:
     return round(sum(float(one) for node in nodes for one in metric.findall(_scrape(node))))
+
+
+def is_leader(node: ApiNode) -> bool:
+    """Of a node that runs."""
+    return bool(_sum_up(_LEADER, [node]))
 
 
 def count_standbys(node: ApiNode) -> int:
