@@ -33,7 +33,7 @@ from cqs.util.text import read_text
 from cqs.util.tls import build_client_context
 from spark_jobs.common.errors import JobError, NoStore
 from spark_jobs.stores.rows import BODY_MD5, GENERATION_BITS, check_version
-from spark_jobs.stores.shards import WRAPPED, assign_to_queues
+from spark_jobs.stores.shards import HISTORY, WRAPPED, assign_to_queues
 
 VERSION = "3.5.1"
 PACKAGE = f"com.datastax.spark:spark-cassandra-connector_2.13:{VERSION}"
@@ -177,10 +177,15 @@ def read_cassandra(spark: SparkSession, keyspace: Keyspace) -> DataFrame:
         raise NoStore(_describe_error(keyspace, str(error))) from error
     for found in versions:
         check_version(f"Keyspace {keyspace.name} at {keyspace.place}", found["value"], SHARED_VERSIONS)
-    living = _table(spark, keyspace, "queues").select(
-        "uid",
-        F.col("generation").cast("long").alias("generation"),
-        F.col("definition").startswith(WRAPPED).alias("is_wrapped"),
+    is_history = F.coalesce("definition", F.lit("")).contains(HISTORY)
+    living = (
+        _table(spark, keyspace, "queues")
+        .where(~is_history)
+        .select(
+            "uid",
+            F.col("generation").cast("long").alias("generation"),
+            F.col("definition").startswith(WRAPPED).alias("is_wrapped"),
+        )
     )
     rows = messages.select(
         address_text(F.col("at"), F.col("row"), F.col("incarnation")).alias("address"),

@@ -26,7 +26,7 @@ from cqs.model.message import SEALED_BODY
 from spark_jobs.common.errors import NoStore
 from spark_jobs.stores.cassandra import Keyspace
 from spark_jobs.stores.rows import GENERATION_BITS, ROW_SCHEMA, check_version, to_batch
-from spark_jobs.stores.shards import WRAPPED
+from spark_jobs.stores.shards import HISTORY, WRAPPED
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -78,7 +78,7 @@ def list_shards(keyspace: Keyspace, password: str) -> Shards:
         return {
             derive_uid(uid, shard) << GENERATION_BITS | generation: {"uid": uid, "generation": generation}
             for uid, generation, definition in queues
-            if None not in (uid, generation)
+            if None not in (uid, generation) and HISTORY not in (definition or "")
             for shard in range(_count_shards(definition or ""))
         }
 

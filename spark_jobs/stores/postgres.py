@@ -24,7 +24,7 @@ from cqs.model.layout import SHARDS_MAX, derive_uid
 from cqs.util import conninfo
 from spark_jobs.common.errors import NoStore, StoreInUse
 from spark_jobs.stores.rows import BODY_MD5, GENERATION_BITS, ROW_SCHEMA, check_version, to_batch
-from spark_jobs.stores.shards import WRAPPED
+from spark_jobs.stores.shards import HISTORY, WRAPPED
 
 if TYPE_CHECKING:
     import psycopg
@@ -136,6 +136,8 @@ def _list_shards(connection: psycopg.Connection[Any]) -> Iterator[tuple[int, dic
     """Yields each id under which a queue may store messages, with that queue's `uid` and `generation`. A queue that may
     have shards counts with all that it could have. Raises NoStore."""
     for name, text in connection.execute("SELECT key, value FROM records WHERE kind = 'queue'"):
+        if HISTORY in text:
+            continue
         is_wrapped = text.startswith(WRAPPED)
         try:
             queue = json.loads(text)["queue"] if is_wrapped else json.loads(text)

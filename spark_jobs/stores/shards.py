@@ -8,6 +8,9 @@ from cqs.model.layout import SHARDS_MAX, UID_MASK, UID_STEP
 
 WRAPPED = '{"format"'
 """The prefix of a stored queue definition that is wrapped with its format number. Only such a queue may have shards."""
+HISTORY = '"is_history":true'
+"""A part of the stored definition of a topic's history, and of no other. The readers leave its entries out, since the
+journal follows only the copies that a replay sends."""
 
 
 def assign_to_queues(messages: DataFrame, queues: DataFrame) -> DataFrame:

@@ -22,7 +22,7 @@ from spark_jobs.common.errors import NoStore, StoreInUse
 from spark_jobs.common.staging import coalesce_if_small, local_frame
 from spark_jobs.journal.files import is_locked
 from spark_jobs.stores.rows import BODY_MD5, GENERATION_BITS, ROW_SCHEMA, check_version, to_batch
-from spark_jobs.stores.shards import WRAPPED, assign_to_queues
+from spark_jobs.stores.shards import HISTORY, WRAPPED, assign_to_queues
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -43,7 +43,7 @@ def read_sqlite(spark: SparkSession, data_dir: str, tasks: int = 8, *, is_runnin
             check_version(str(path), version, FILE_VERSIONS)
             low, high = connection.execute("SELECT min(id), max(id) FROM messages").fetchone()
             defined = connection.execute("SELECT uid, generation, definition FROM queues")
-            living = [(uid, generation, str(text).startswith(WRAPPED)) for uid, generation, text in defined]
+            living = [(*key, str(text).startswith(WRAPPED)) for *key, text in defined if HISTORY not in str(text)]
     except sqlite3.Error as error:
         raise NoStore(f"{path} can't be read: {error}.") from error
     queues = local_frame(spark, living, "uid long, generation long, is_wrapped boolean")
