@@ -1,6 +1,6 @@
 """Delivers entries of a topic's history to one subscription, through the fan-out of every publish."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from hashlib import sha256
 
 from msgspec.structs import replace
@@ -10,8 +10,12 @@ from cqs.model.message import Message
 from cqs.model.topic import Subscription, Topic
 from cqs.service.engine import Engine
 from cqs.service.history import entries
+from cqs.service.topics.envelope import Envelope, measure
 from cqs.service.topics.fan_out import FanOut
 from cqs.service.topics.registry import CompiledTopic
+
+ATOMIC_COUNT_MAX, ATOMIC_BYTES_MAX = 50, 512 << 10
+"""The limits of a send that every store writes whole or not at all, with room for envelopes and encryption."""
 
 
 class Delivery:
@@ -38,9 +42,27 @@ class Delivery:
                 one.invocation = Invocation(digest.digest()[:KEY_BYTES], 1 + is_retry, entry.address)
             if compiled.is_fifo:
                 one.notification = replace(one.notification, dedup_id=digest.hexdigest())
-        if wanted := [one for one in envelopes if one.recipients]:
-            is_encrypted = any(one.is_encrypted for one in found)
-            await FanOut(engine, compiled, engine.tuning.mode, is_retry, is_encrypted).run(wanted, 1)
-        if errors:
-            raise errors[0]
+        wanted, is_encrypted = [one for one in envelopes if one.recipients], any(one.is_encrypted for one in found)
+        for part in _split(wanted) if compiled.is_fifo else [wanted]:
+            await FanOut(engine, compiled, engine.tuning.mode, is_retry, is_encrypted).run(part, 1)
+            if errors:
+                raise errors[0]
         return len(wanted)
+
+
+def _split(envelopes: Sequence[Envelope]) -> Iterator[list[Envelope]]:
+    """Yields the envelopes in parts that are stored atomically. Cassandra splits a larger send into concurrent writes,
+    so its repeat could change the order:
+
+        send a, b      the write of a fails, and that of b succeeds
+        the repeat     a is new, and b is a duplicate ─► the queue has b, a
+    """
+    part, size = list[Envelope](), 0
+    for one in envelopes:
+        own = max(one.raw_size, measure(one.notification))
+        if part and (len(part) == ATOMIC_COUNT_MAX or size + own > ATOMIC_BYTES_MAX):
+            yield part
+            part, size = [], 0
+        part.append(one)
+        size += own
+    yield part

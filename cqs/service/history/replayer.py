@@ -61,8 +61,8 @@ class Replayer:
     _delivery: Delivery | None = None
     _repeats_left: int = entries.READ_COUNT_MAX
     """How many of the next entries may have been sent before this replayer began."""
-    _has_found: bool = False
-    """Whether there were entries before the current horizon."""
+    _has_found: bool = True
+    """Whether there were entries before the current horizon. An earlier replayer may have delivered them all."""
     _is_final: bool = False
     """Whether the pages go to the end of the replay, and not only to a horizon."""
 

@@ -68,15 +68,16 @@ async def refresh(engine: Engine) -> None:
         await load_all(engine)
 
 
-async def load_all(engine: Engine) -> None:
+async def load_all(engine: Engine, resumed: str = "") -> None:
     """Loads the store's tasks into the table, except ended ones of deleted queues; the leader keeps its own newer
-    state of active tasks. Raises StoreUnavailable."""
+    state of active tasks, except of the one with the handle `resumed`. Raises StoreUnavailable."""
     table, is_led_here = engine.moves, engine.cluster.leadership.is_held
     for task in reversed(await engine.store.move_tasks()):
         known = table.get(task.handle)
         if known is None and is_orphan(task, engine.registry, engine.clock.now_ms()):
             continue
-        if known is None or not is_led_here or task.moved > known.moved or _is_over(task, known):
+        is_own = is_led_here and task.handle != resumed
+        if known is None or not is_own or task.moved > known.moved or _is_over(task, known):
             is_cancelled = known is not None and known.status is MoveStatus.CANCELLING and task.status in ACTIVE
             table.put(msgspec.structs.replace(task, status=MoveStatus.CANCELLING) if is_cancelled else task)
     table.is_loaded = True

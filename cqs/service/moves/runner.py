@@ -204,7 +204,7 @@ async def _begin(engine: Engine, handle: str) -> int:
     if task is None or task.status is not MoveStatus.RUNNING:
         return 0
     if task.replay:
-        await launch.load_all(engine)  # Its position.
+        await launch.load_all(engine, handle)  # Its position, which may have gone back since this node read it.
     source = source_of(task, engine.registry)
     if source is None or engine.coherence.abandoned_moves is None:
         return 0
