@@ -118,11 +118,8 @@ async def find_leader(place):
     return leaders[0]
 
 
-async def kill_amid_replay(place, run):
-    """Returns when the replay has ended. If there is a second node, that one has to take the replay over."""
-    await run.wait_for_copies(GROUPS * MISSED // 4)
-    leader = await find_leader(place)
-    assert await run.read_status() == "In progress"
+async def kill(place, run, leader):
+    """If there is a second node, that one has to take the replay over."""
     await asyncio.to_thread(leader.kill)
     if place.redis:
         await asyncio.to_thread(place.redis.stop)
@@ -132,12 +129,29 @@ async def kill_amid_replay(place, run):
         await run.wait_for_copies(GROUPS * MISSED)
     await asyncio.to_thread(leader.launch)
     await asyncio.to_thread(leader.wait, path="/health")
+
+
+async def pause(place, run, leader):
+    """The old leader wakes up while the new one replays."""
+    leader.pause()
+    try:
+        await run.wait_for_copies(GROUPS * MISSED // 2)
+    finally:
+        leader.resume()
+
+
+async def disturb_replay(place, run, fault):
+    """Returns when the replay has ended."""
+    await run.wait_for_copies(GROUPS * MISSED // 4)
+    leader = await find_leader(place)
+    assert await run.read_status() == "In progress"
+    await fault(place, run, leader)
     async with asyncio.timeout(PATIENCE_S):
         while await run.read_status() == "In progress":  # noqa: ASYNC110
             await asyncio.sleep(0.2)
 
 
-async def perform(place, rng):
+async def perform(place, rng, fault=kill):
     async with place:
         run = ReplayRun(place, rng)
         await run.create()
@@ -151,12 +165,12 @@ async def perform(place, rng):
             while not faults.done():
                 await run.publish(1, LIVE_PAUSE_S)
 
-        async def subscribe_and_kill():
+        async def subscribe_and_disturb():
             await run.subscribe(since)
-            await kill_amid_replay(place, run)
+            await disturb_replay(place, run, fault)
 
         async with asyncio.TaskGroup() as tasks:
-            faults = tasks.create_task(subscribe_and_kill())
+            faults = tasks.create_task(subscribe_and_disturb())
             tasks.create_task(publish_live())
         assert await run.read_status() == "Completed"
         await run.publish(LATER)
@@ -184,3 +198,10 @@ async def test_a_new_subscriber_catches_up_though_the_leader_and_redis_are_kille
     rng = random.Random(seed)
 
     await perform(Place(Kind.REDIS_CASSANDRA, rng, nodes=2, ring=cassandra_ring), rng)
+
+
+@needs("redis-server", "java", "mvn")
+async def test_a_new_subscriber_catches_up_though_the_leader_is_paused(seed, cassandra_ring):
+    rng = random.Random(seed)
+
+    await perform(Place(Kind.REDIS_CASSANDRA, rng, nodes=2, ring=cassandra_ring), rng, pause)
