@@ -91,16 +91,21 @@ async def test_an_older_file_on_a_full_disk_is_served_without_the_index(clock, m
     assert any("not indexed" in log.get("reason", "") for log in logs)
 
 
-async def test_a_message_that_the_index_lacks_is_damage(home, store, queue, make):
-    await store.append(queue, make.messages(3))
-    await store.close()
+def hide_messages_from_index(home):
+    """Adds a later copy of each message to the table alone."""
     with closing(sqlite3.connect(home.file, isolation_level=None)) as db:
         (row,) = db.execute("SELECT * FROM sqlite_master WHERE name = 'messages_by_queue'")
         db.executescript("PRAGMA writable_schema=ON; DELETE FROM sqlite_master WHERE name = 'messages_by_queue'")
-    home.ask("INSERT INTO messages SELECT id + 100, queue, tail, 0, 0, 0, grp, 0, meta, body FROM messages")
+    home.ask("INSERT INTO messages SELECT id + (1 << 40), queue, tail, 0, 0, 0, grp, 0, meta, body FROM messages")
     with closing(sqlite3.connect(home.file, isolation_level=None)) as db:
         db.execute("PRAGMA writable_schema=ON")
         db.execute("INSERT INTO sqlite_master VALUES (?, ?, ?, ?, ?)", row)
+
+
+async def test_a_message_that_the_index_lacks_is_damage(home, store, queue, make):
+    await store.append(queue, make.messages(3))
+    await store.close()
+    hide_messages_from_index(home)
 
     with pytest.raises(StoreUnavailable, match="messages and their index differ"):
         await home.open()
