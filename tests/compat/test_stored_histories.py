@@ -11,9 +11,9 @@ import pytest
 from tests.compat.other_code import run
 from tests.compat.server import HERE, LAST_RELEASE, Server, copy_sample, export, record_sample, wait_until
 from tests.compat.topic_sample import create_queue, create_topic, publish, subscribe
+from tests.unit.service.history.replaying import write_policy
 
 SAMPLES = HERE / "histories"
-EVERYTHING = json.dumps({"PointType": "Timestamp", "StartingPoint": "2020-01-01T00:00:00Z"})
 TAG = {"Tags.member.1.Key": "cqs:history", "Tags.member.1.Value": "365d"}
 MESSAGES = ["first", "grün"]
 
@@ -24,10 +24,10 @@ def create_topics(server):
     return {"": standard, ".fifo": create_topic(server, "ordered.fifo", ArchivePolicy='{"MessageRetentionPeriod":365}')}
 
 
-def replay(server, topic, queue):
+def replay(server, topic, queue, until_ms=None):
     """Returns the id and the text of each message that a new subscriber gets."""
     create_queue(server, queue)
-    subscribe(server, topic, queue, ReplayPolicy=EVERYTHING)
+    subscribe(server, topic, queue, ReplayPolicy=write_policy(0, until_ms))
     wait_until(lambda: len(server.peek(queue, "ready")) >= len(MESSAGES))
     return [[one["MessageId"], one["Message"]] for one in (json.loads(one["Body"]) for one in server.peek(queue, "ready"))]
 
@@ -53,9 +53,9 @@ def test_a_stored_history_is_replayed_after_a_backup_and_a_restore(sample, tmp_p
         path.unlink()
     server.run("restore", str(tmp_path / "backup.db"))
 
-    with server:
+    with server:  # Its clock stands still, so a FIFO replay without an end would never reach the present.
         for suffix, topic in expected["topics"].items():
-            assert replay(server, topic, f"late{suffix}") == expected["published"][suffix]
+            assert replay(server, topic, f"late{suffix}", expected["stopped_ms"]) == expected["published"][suffix]
 
 
 @pytest.mark.extended

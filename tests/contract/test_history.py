@@ -4,6 +4,7 @@ import random
 from contextlib import asynccontextmanager
 
 import pytest
+from msgspec.structs import replace
 
 from cqs.model import ids
 from cqs.model.history import DAY_MS
@@ -199,6 +200,22 @@ class TestInMemory(HistoryContract):
         site.bench.clock.set_ms(site.bench.clock.now_ms() + 2 * DAY_MS)
 
         assert (await tend(site, topic))[0] == ["a"]
+
+    async def test_a_round_spares_old_entries_if_the_beginning_is_moved_back_meanwhile(self, site, monkeypatch):
+        bench, topic = site.bench, await create_with_history(site.bench, "news")
+        await publish(bench, topic, "a")
+        await tend(site, topic, SETTLED_MS)
+        await topics.untag(bench.engine, topic, ["cqs:history"])
+        ended, count = await topics.find(bench.engine, topic.key), upkeep._count
+
+        async def count_during_an_import(*arguments):
+            await bench.engine.topics.edit(topic.key, lambda _: replace(ended, history=topic.history))
+            return await count(*arguments)
+
+        monkeypatch.setattr(upkeep, "_count", count_during_an_import)
+
+        assert not await upkeep.run_round(bench.engine)
+        assert len(await list_stored(site, topic)) == 1
 
     async def test_rounds_that_run_out_of_time_add_up(self, site, monkeypatch):
         bench, topic = site.bench, await create_with_history(site.bench, "news")

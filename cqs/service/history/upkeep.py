@@ -15,6 +15,9 @@ switched on or lengthened after that, and a replay that begins after that, has o
                                                 switches it on; publishes m, whose time is t - its clock's error
     deletes what is before t - SETTLED_MS
 
+An import adds older entries. It first moves the history's beginning back, so a round reads the topic again between
+finding entries and deleting them.
+
 Functions raise StoreUnavailable and OutcomeUnknown.
 """
 
@@ -179,6 +182,9 @@ async def _delete(engine: Engine, topic: Topic, deleted: int, end: int) -> tuple
     enough. Only a store with tombstones goes on from `deleted`: the others also find an entry that was stored late."""
     queue, until_s, is_checked = topic.as_history(), engine.clock.monotonic_s() + TURN_S, False
     async for page in entries.scan(engine, topic, deleted if engine.scans.exhaustive_scan else 0, end):
+        current = await engine.topics.find(topic.key)
+        if current is None or current.topic.history != topic.history:
+            return deleted, False
         if not is_checked:
             end, is_checked = min(end, await _find_needed(engine, topic)), True
         places = [one for one in page if one.address < end]
