@@ -34,7 +34,7 @@ from tests.unit.service.history.replaying import create_with_history, take_step
 from tests.unit.service.topics.publishing import create_topic, listen, publish
 
 PUBLISHES, WRITTEN_AT_ONCE = 500, 5_000
-BODY = "x" * 200
+BODY = "x" * 120
 
 
 @contextmanager
@@ -62,7 +62,7 @@ async def time_us(work: Awaitable[object], count: int = 1) -> int:
 
 async def fill(bench: Bench, topic: Any, count: int) -> None:
     """Publishes one message, and stores copies of its entry until there are `count`."""
-    (first,) = await publish(bench, topic, BODY[:128])
+    (first,) = await publish(bench, topic, BODY)
     (entry,) = await entries.read(bench.engine, topic, [ids.parse(first.message_id) or 0])
     for done in range(1, count, WRITTEN_AT_ONCE):
         copies = []
@@ -76,11 +76,11 @@ async def fill(bench: Bench, topic: Any, count: int) -> None:
 
 async def publish_all(bench: Bench, topic: Any) -> None:
     for number in range(PUBLISHES):
-        await publish(bench, topic, f"{number} {BODY[:120]}")
+        await publish(bench, topic, f"{number}-{BODY}")
 
 
 async def replay(bench: Bench, topic: Any, since_ms: int, count: int) -> None:
-    """Replays until this many messages are delivered, and cancels nothing."""
+    """Replays to the end, or from the beginning until `count` messages are delivered."""
     handle = await replays.start(bench.engine, topic, topic.subscriptions[0], Span(since_ms, None, 0))
     mover = Mover(bench.engine, handle)
     while await take_step(bench, mover) and not (since_ms == 0 and bench.engine.moves.get(handle).moved >= count):
