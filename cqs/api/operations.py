@@ -31,7 +31,7 @@ from cqs.api.actions import (
     sts,
     tags,
 )
-from cqs.api.actions.sns import kept, subscriptions, topics
+from cqs.api.actions.sns import history, kept, subscriptions, topics
 from cqs.api.call import Verb
 from cqs.api.context import Context
 from cqs.api.verbs import delete, publish, receive, send, visibility
@@ -203,6 +203,8 @@ EXTENSIONS: tuple[Operation, ...] = (
     define(kept.redrive_subscription),
     define(kept.purge_kept_copies),
     define(kept.list_webhooks),
+    define(history.peek_history),
+    define(history.replay_history),
     define(extensions.health_check),
     define(extensions.get_node_statistics),
     define(extensions.drain_node),

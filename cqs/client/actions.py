@@ -21,6 +21,7 @@ from cqs.shapes import (
     batches,
     cluster,
     extensions,
+    history,
     identities,
     kept,
     move_tasks,
@@ -322,3 +323,5 @@ class Actions(BatchCaller):
     redrive_subscription = _derive(kept.RedriveSubscriptionRequest, kept.RedriveSubscriptionResult)
     purge_kept_copies = _derive(kept.PurgeKeptCopiesRequest, Output)
     list_webhooks = _derive(kept.ListWebhooksRequest, kept.ListWebhooksResult)
+    peek_history = _derive(history.PeekHistoryRequest, history.PeekHistoryResult)
+    replay_history = _derive(history.ReplayHistoryRequest, history.ReplayHistoryResult)

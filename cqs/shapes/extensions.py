@@ -11,7 +11,7 @@ from cqs.shapes.queues import ListQueuesRequest, ListQueuesResult
 from cqs.shapes.shape import Int32, Output, Shape
 
 _Count = Annotated[int, msgspec.Meta(ge=0, lt=2**31)]
-_Time = Annotated[int, msgspec.Meta(ge=0, lt=2**48)]
+Time = Annotated[int, msgspec.Meta(ge=0, lt=2**48)]
 
 
 class PopMessagesRequest(Shape, frozen=True, kw_only=True, gc=False):
@@ -34,8 +34,8 @@ class MessageSelection(Shape, frozen=True, kw_only=True, gc=False):
     attribute_name: str | None = None
     attribute_value: str | None = None
     source_queue_name: str | None = None
-    since: _Time | None = None
-    until: _Time | None = None
+    since: Time | None = None
+    until: Time | None = None
 
 
 class PeekMessagesRequest(MessageSelection, frozen=True, kw_only=True, gc=False):
@@ -161,12 +161,12 @@ class ImportEntry(Shape, frozen=True, kw_only=True, gc=False, omit_defaults=True
     message_group_id: str | None = None
     message_deduplication_id: str | None = None
     trace_header: str | None = None
-    visible_at: _Time = 0
+    visible_at: Time = 0
     receive_count: _Count = 0
-    first_receive_timestamp: _Time = 0
+    first_receive_timestamp: Time = 0
     dead_letter_queue_source_arn: str | None = None
     expired: bool = False
-    arrived_at: _Time = 0
+    arrived_at: Time = 0
     encrypted: bool = False
 
 

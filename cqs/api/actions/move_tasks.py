@@ -1,9 +1,10 @@
 """Serves StartMessageMoveTask, CancelMessageMoveTask, ListMessageMoveTasks, and the extension RedriveMessages."""
 
+import re
 from functools import partial
 
 from cqs.api.actions.extensions import parse_filter
-from cqs.api.actions.sns.kept import build_recovery
+from cqs.api.actions.sns.kept import build_recovery, find_recovery
 from cqs.api.context import Context
 from cqs.api.peer_names import translate_arn
 from cqs.api.request import is_from_command
@@ -11,6 +12,7 @@ from cqs.errors import QueueDoesNotExist
 from cqs.model import limits
 from cqs.model.message_filter import Filter
 from cqs.model.queue import Queue
+from cqs.service.history import access
 from cqs.service.moves import handles
 from cqs.service.moves import tasks as move_tasks
 from cqs.service.moves.failures import NO_QUEUE, NO_SOURCE
@@ -26,6 +28,9 @@ from cqs.shapes.move_tasks import (
     StartMessageMoveTaskResult,
 )
 from cqs.store.interface import MoveStatus, MoveTask
+
+_SUBSCRIPTION_ARN = re.compile(r"arn:[^:]*:sns(:[^:]*){3}:")
+"""Matches the source of a replay, which is listed and cancelled like any other task."""
 
 
 class _FullResult(ListMessageMoveTasksResult, frozen=True, kw_only=True, gc=False, omit_defaults=False):
@@ -62,9 +67,7 @@ async def _start(
     if source and not target_arn:
         is_restricted = bool(context.caller.policy)
         allowed = move_tasks.limit_targets(context.engine, source, context.authorize, is_restricted=is_restricted)
-    rate = _within(
-        "MaxNumberOfMessagesPerSecond", request.max_number_of_messages_per_second, limits.MOVE_RATE_MAX, absent=0
-    )
+    rate = read_rate(request.max_number_of_messages_per_second)
     subscribers = []
     if source and (wanted is not None or is_from_command(context.head)) and not context.engine.tuning.is_strict:
         subscribers = await list_subscribers(
@@ -78,16 +81,24 @@ async def _start(
 async def cancel_message_move_task(
     context: Context, request: CancelMessageMoveTaskRequest
 ) -> CancelMessageMoveTaskResult:
-    await _authorize(context, handles.read_source_arn(request.task_handle))
+    source_arn = handles.read_source_arn(request.task_handle)
+    if _SUBSCRIPTION_ARN.match(source_arn):
+        access.authorize_tasks(await find_recovery(context, source_arn), context.action)
+    else:
+        await _authorize(context, source_arn)
     moved = await move_tasks.cancel(context.engine, request.task_handle)
     return CancelMessageMoveTaskResult(approximate_number_of_messages_moved=moved)
 
 
 async def list_message_move_tasks(context: Context, request: ListMessageMoveTasksRequest) -> ListMessageMoveTasksResult:
     source_arn = translate_arn(context, request.source_arn)
+    recovery = await find_recovery(context, source_arn) if _SUBSCRIPTION_ARN.match(source_arn) else None
     await _authorize(context, source_arn)
     count_max = _within("MaxResults", request.max_results, limits.MOVE_TASKS_LISTED_MAX, absent=1)
-    tasks = await move_tasks.listed(context.engine, source_arn, count_max)
+    if recovery:
+        tasks = await access.list_replays(recovery, count_max)
+    else:
+        tasks = await move_tasks.listed(context.engine, source_arn, count_max)
     is_command = is_from_command(context.head)
     result = _FullResult if is_command else ListMessageMoveTasksResult
     return result(results=[_entry(task, is_command) for task in tasks])
@@ -105,6 +116,11 @@ async def _authorize(context: Context, source_arn: str) -> Queue | None:
     except QueueDoesNotExist as error:
         raise move_tasks.missing("SourceArn") from error
     return queue
+
+
+def read_rate(value: int | None) -> int:
+    """Returns the messages per second of a task, or 0 for no limit. Raises InvalidParameterValue."""
+    return _within("MaxNumberOfMessagesPerSecond", value, limits.MOVE_RATE_MAX, absent=0)
 
 
 def _within(parameter: str, value: int | None, value_max: int, *, absent: int) -> int:

@@ -109,7 +109,7 @@ async def preview(recovery: Recovery, span: Span) -> matches.Matches:
 
 
 async def start(recovery: Recovery, span: Span) -> str:
-    """Starts a replay to the subscriber, and returns its task's handle. Also raises as `preview` and `replays.start`."""
+    """Starts a replay, and returns its task's handle. Also raises as `preview` and `replays.start`."""
     await _check_replay(recovery, span)
     handle = await replays.start(recovery.engine, recovery.topic, recovery.subscription, span)
     times = f"since {format_time(span.since_ms)}" + (f" until {format_time(span.until_ms)}" if span.until_ms else "")
@@ -117,17 +117,22 @@ async def start(recovery: Recovery, span: Span) -> str:
     return handle
 
 
-async def list_replays(recovery: Recovery, count_max: int, action: str = "ListMessageMoveTasks") -> list[MoveTask]:
-    """Returns the subscription's newest replays, the newest first, if the caller may use the action on them. The topic's
-    policy is not asked, so that a subscriber can always stop what it gets. `cqs.service.moves.tasks.cancel` does that."""
+def authorize_tasks(recovery: Recovery, action: str) -> None:
+    """Checks that the caller may use an action of move tasks on the subscription's replays. The topic's policy is not
+    asked, so that a subscriber can always stop what it gets."""
     mode, topic, subscription = recovery.mode, recovery.topic, recovery.subscription
     caller = auth.attach_subscriber(recovery.caller, subscription.protocol, subscription.endpoint)
     auth.authorize_role(mode, caller, action, topic.arn)
     if mode is not Mode.OPEN and caller.account != subscription.subscriber_account:
         raise AccessDenied(f"User: {caller.arn} is not authorized to perform: {action} on another account's replays")
     authorize_identity(caller, "Subscribe", topic.arn)
+
+
+async def list_replays(recovery: Recovery, count_max: int, action: str = "ListMessageMoveTasks") -> list[MoveTask]:
+    """Returns the subscription's replays, the newest first, if the caller may use the action on them."""
+    authorize_tasks(recovery, action)
     await launch.refresh(recovery.engine)
-    return recovery.engine.moves.of_source(replays.name_source(topic, subscription), count_max)
+    return recovery.engine.moves.of_source(replays.name_source(recovery.topic, recovery.subscription), count_max)
 
 
 async def _check_replay(recovery: Recovery, span: Span) -> None:

@@ -22,7 +22,7 @@ TAG_MS_MIN = 60_000
 START_AHEAD_MS_MAX = 300_000
 """How far a starting point may be ahead of the server's clock, since a client's clock may be."""
 _PERIOD = "MessageRetentionPeriod"
-_INVALID_FIELD, _MISSING_FIELD = "JSON contains invalid field", "JSON is missing required fields"
+INVALID_FIELD, _MISSING_FIELD = "JSON contains invalid field", "JSON is missing required fields"
 
 
 class Span(NamedTuple):
@@ -86,6 +86,12 @@ def check_replay(topic: Topic, span: Span | None) -> None:
         raise InvalidParameter(NO_HISTORY, f"The topic keeps no history. Give it {cure}.")
 
 
+def check_start(subscription: Subscription, now_ms: int) -> None:
+    """Raises InvalidParameter if the subscription has a ReplayPolicy that starts in the future."""
+    if REPLAY_POLICY in subscription.attributes and read_span(subscription).since_ms > now_ms + START_AHEAD_MS_MAX:
+        raise InvalidParameter(f"{REPLAY_POLICY}: Invalid StartingPoint value", "It is in the future.")
+
+
 def derive_history(old: Topic | None, new: Topic, now_ms: int, *, is_strict: bool) -> Topic:
     """Returns the changed topic with the history that it now asks for. A longer retention brings back no message that
     has expired. Raises InvalidParameter."""
@@ -112,9 +118,8 @@ def derive_replays(old: Topic, new: Topic, now_ms: int, rng: random.Random) -> T
         if text is None:
             new = new.with_subscription(replace(one, replay=None)) if one.replay else new
         elif one.replay is None or before is None or text != before.attributes.get(REPLAY_POLICY):
+            check_start(one, now_ms)
             span = read_span(one)
-            if span.since_ms > now_ms + START_AHEAD_MS_MAX:
-                raise InvalidParameter(f"{REPLAY_POLICY}: Invalid StartingPoint value", "It is in the future.")
             joined_ms = 0 if new.is_fifo or span.until_ms else choose_joined_ms(new, now_ms)
             replay = Replay(id=str(UUID(int=rng.getrandbits(128), version=4)), joined_ms=joined_ms)
             new = new.with_subscription(replace(one, replay=None if one.is_pending else replay))
@@ -131,7 +136,7 @@ def _read_members(text: str, known: set[str]) -> dict[str, object]:
     if not isinstance(members, dict):
         raise ValueError("Must be a JSON object")
     if not members.keys() <= known:
-        raise ValueError(_INVALID_FIELD)
+        raise ValueError(INVALID_FIELD)
     return members
 
 

@@ -22,8 +22,10 @@ from cqs.errors import InvalidParameter
 from cqs.model import limits
 from cqs.model.filters import documents
 from cqs.model.filters import parser as filter_parser
+from cqs.model.history import REPLAY_POLICY
 from cqs.model.topic import EMAIL_PROTOCOLS, Subscription, Topic
 from cqs.service.engine import Tuning
+from cqs.service.history import rules as history_rules
 from cqs.service.topics import rules
 from cqs.service.webhooks import policy
 
@@ -125,6 +127,11 @@ def list_subscription_features(changes: Mapping[str, str], stored: Subscription 
             filter_parser.check_new(text)
         except InvalidParameter as error:
             yield Fault(error.reason, _BY_COMMAND, is_firm=True)
+    text = changes.get(REPLAY_POLICY)
+    is_new = text != (stored and stored.attributes.get(REPLAY_POLICY))
+    if text and is_new and (span := history_rules.read_replay_policy(text)) and span.rate:
+        advice = f"Leave out {history_rules.RATE}, or use `cqs topic subscribe --rate`"
+        yield Fault(f"{REPLAY_POLICY}: {history_rules.INVALID_FIELD}", advice, is_firm=True)
     text = changes.get("RedrivePolicy")
     if text is not None and not (text and documents.decode(text)):
         reason = f"RedrivePolicy: {rules.NO_TARGET if text else 'missing required value'}"

@@ -15,6 +15,7 @@ from cqs.model.identity import Caller
 from cqs.model.queue import name_of_arn
 from cqs.model.topic import EMAIL_PROTOCOLS, SQS, WEBHOOK_PROTOCOLS, Subscription, Topic
 from cqs.service.engine import Engine
+from cqs.service.history.rules import check_start
 from cqs.service.topics import rules, topics
 from cqs.service.webhooks import backlog, passwords, urls
 
@@ -50,7 +51,9 @@ def draft(
     else:
         blank = _draft_pending(engine, topic, replace(blank, protocol=protocol))
     with rules.blame_attributes():
-        return rules.change_subscription(topic, blank, attributes)
+        new = rules.change_subscription(topic, blank, attributes)
+        check_start(new, engine.clock.now_ms())
+    return new
 
 
 def _explain_unserved(protocol: str, endpoint: str, attributes: Mapping[str, str]) -> InvalidParameter:

@@ -11,13 +11,12 @@ from msgspec.structs import replace
 
 from cqs.api.actions.extensions import parse_token
 from cqs.api.actions.message_attributes import to_wire
-from cqs.api.actions.sns.lookup import find_topic, take_page
+from cqs.api.actions.sns.lookup import find_topic, take_page, word_as_sqs
 from cqs.api.context import Context
 from cqs.errors import (
     AccessDenied,
     InvalidParameter,
     InvalidParameterValue,
-    NotFound,
     OverLimit,
     ResourceNotFound,
     UnsupportedOperation,
@@ -55,7 +54,7 @@ async def peek_kept_copies(context: Context, request: shapes.PeekKeptCopiesReque
         for message, reason in page.copies
     ]
     return shapes.PeekKeptCopiesResult(
-        kept=page.total, problem=await recovery.find_problem(), copies=copies, next_token=_write_token(page.after)
+        kept=page.total, problem=await recovery.find_problem(), copies=copies, next_token=write_token(page.after)
     )
 
 
@@ -100,14 +99,10 @@ async def purge_kept_copies(context: Context, request: shapes.PurgeKeptCopiesReq
 async def list_webhooks(context: Context, request: shapes.ListWebhooksRequest) -> shapes.ListWebhooksResult:
     """Lists the topic's webhooks that the caller may inspect, each with its delivery problem, if any. PeekKeptCopies
     tells that problem too, but needs an ARN, which SNS does not list for a pending subscription."""
-    try:
+    with word_as_sqs():
         topic = (await find_topic(replace(context, action="ListSubscriptionsByTopic"), request.topic_arn)).topic
         by_arn = {topic.build_arn(one): one for one in topic.subscriptions if one.is_webhook and not one.is_cancelled}
         page, token = take_page(by_arn, request.next_token or "")
-    except InvalidParameter as error:
-        raise InvalidParameterValue(str(error)) from error
-    except NotFound as error:
-        raise ResourceNotFound("Topic does not exist.") from error
     webhooks = []
     for one in page:
         with suppress(AccessDenied):
@@ -135,5 +130,5 @@ def build_recovery(context: Context, topic: Topic, subscription: Subscription) -
     return Recovery(context.engine, context.access.mode, context.caller, context.authorize, topic, subscription)
 
 
-def _write_token(after: int | None) -> str:
+def write_token(after: int | None) -> str:
     return "" if after is None else ids.text_of(after)

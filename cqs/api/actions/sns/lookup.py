@@ -2,12 +2,13 @@
 listings into pages."""
 
 from base64 import urlsafe_b64decode, urlsafe_b64encode
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager
 
 from cqs.api.context import Context
 from cqs.api.request import is_from_command
 from cqs.auth.topics import authorize
-from cqs.errors import AccessDenied, InvalidClientTokenId, InvalidParameter, NotFound
+from cqs.errors import AccessDenied, InvalidClientTokenId, InvalidParameter, InvalidParameterValue, NotFound, ResourceNotFound
 from cqs.model import limits
 from cqs.model.identity import Mode
 from cqs.service.topics import portability, rules
@@ -32,6 +33,17 @@ async def find_topic(context: Context, arn: str, parameter: str = "TopicArn") ->
     if compiled is None:
         raise NotFound
     return compiled
+
+
+@contextmanager
+def word_as_sqs() -> Iterator[None]:
+    """Turns the errors of `find_topic` and `take_page` into those of SQS, whose protocol CQS's own actions use."""
+    try:
+        yield
+    except InvalidParameter as error:
+        raise InvalidParameterValue(str(error)) from error
+    except NotFound as error:
+        raise ResourceNotFound("Topic does not exist.") from error
 
 
 def _lacks_account(context: Context, account: str) -> bool:

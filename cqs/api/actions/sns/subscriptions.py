@@ -13,7 +13,7 @@ from cqs.errors import AccessDenied, InvalidParameter, MissingAuthenticationToke
 from cqs.model.history import REPLAY_POLICY
 from cqs.model.identity import Mode, Role
 from cqs.model.topic import Subscription, Topic
-from cqs.service.history import replays
+from cqs.service.history import access, replays
 from cqs.service.topics import portability, rules, subscriptions, topics
 from cqs.service.webhooks import confirmation, passwords, policy
 from cqs.shapes import topics as shapes
@@ -126,6 +126,8 @@ async def set_subscription_attributes(context: Context, request: shapes.SetSubsc
     changes = {request.attribute_name: request.attribute_value or ""}
     changed = rules.change_subscription(topic, subscription, changes)
     await _authorize_queues(context, changed)
+    if REPLAY_POLICY in changes and REPLAY_POLICY in changed.attributes:
+        access.authorize_reading(context.access.mode, context.caller, topic, subscription)
     if request.attribute_value is not None:
         _check(context, topic, changed, changes, subscription)
     await subscriptions.set_attributes(context.engine, topic, subscription.id, changes)

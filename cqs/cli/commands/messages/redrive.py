@@ -3,6 +3,7 @@
 import sys
 import time
 from collections import Counter
+from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any
 
@@ -71,20 +72,12 @@ def command(
     In an archive, --since and --until select messages by the time at which they were deleted.
     """
     source = session.client.queue_arn(queue)
-    if is_dry and is_cancelling:
-        raise click.UsageError("--cancel has no dry run; --list shows the running task")
     if is_listing or is_cancelling:
-        unused = ("target", *selection.NAMES, "is_dry", "rate")
-        warn_of_no_effect("with --cancel" if is_cancelling else "with --list", *unused)
-        if is_cancelling:
-            _cancel(session, source, is_waiting=is_waiting, is_listing=is_listing)
-        else:
-            warn_of_no_effect("with --list", "is_waiting")
-            _show(session, _list_tasks(session, source))
+        manage(session, source, ("target", *selection.NAMES), is_dry, is_waiting, is_listing, is_cancelling)
         return
     url = session.client.queue_url(queue)
     destination = None if target is None else session.client.queue_arn(target)
-    members = _read_selection(session, given)
+    members = selection.read_strictly(session, given)
     if is_dry:
         warn_of_no_effect("with --dry-run", "rate", "is_waiting")
         _show_counts(session, url, destination, members)
@@ -104,22 +97,38 @@ def command(
         selection.warn_of_unknown_origin(session, url, members)
     _warn_of_pauses(session, url, target)
     if is_waiting:
-        task = _wait(session, source)
-        _show(session, [task])
-        _check_end(task, "COMPLETED")
+        follow(session, source)
     else:
         session.report(started, started["TaskHandle"])
     rest = count_messages(session.client, url) if is_waiting or members else before
     _warn_of_rest(session, url, rest._replace(ready=0) if rest and (members or not is_waiting) else rest)
 
 
-def _read_selection(session: Session, given: dict[str, Any]) -> dict[str, Any]:
-    """Reads the selection, and refuses the options of which a peek only warns: without them, more would be moved."""
-    if len(given["attributes"]) > 1:
-        raise click.UsageError("--attribute can be given only once")
-    if "" in (*given.values(), *given["attributes"]):
-        raise click.UsageError("an option that selects messages is empty; leave it out to move them all")
-    return selection.read_selection(session, given)
+def manage(
+    session: Session,
+    source: str,
+    unused: Sequence[str],
+    is_dry: bool,
+    is_waiting: bool,
+    is_listing: bool,
+    is_cancelling: bool,
+) -> None:
+    """Lists or cancels the move tasks of a queue or a subscription. `unused` names further options without effect."""
+    if is_dry and is_cancelling:
+        raise click.UsageError("--cancel has no dry run; --list shows the running task")
+    warn_of_no_effect("with --cancel" if is_cancelling else "with --list", *unused, "is_dry", "rate")
+    if is_cancelling:
+        _cancel(session, source, is_waiting=is_waiting, is_listing=is_listing)
+    else:
+        warn_of_no_effect("with --list", "is_waiting")
+        _show(session, _list_tasks(session, source))
+
+
+def follow(session: Session, source: str) -> None:
+    """Shows the progress of the source's newest task, and then its result. Raises CallFailed unless it completes."""
+    task = _wait(session, source)
+    _show(session, [task])
+    _check_end(task, "COMPLETED")
 
 
 def _show_counts(session: Session, url: str, destination: str | None, members: dict[str, Any]) -> None:
@@ -136,18 +145,18 @@ def _show_counts(session: Session, url: str, destination: str | None, members: d
 
 def _cancel(session: Session, source: str, *, is_waiting: bool, is_listing: bool) -> None:
     """Cancels the running task, waits for its end and lists the tasks, in this order and as far as asked."""
-    tasks = _list_tasks(session, source)
+    tasks, kind = _list_tasks(session, source), "subscription" if ":sns:" in source else "queue"
     is_active = any(task["Status"] in _ACTIVE for task in tasks)
     handle = next((task["TaskHandle"] for task in tasks if task.get("TaskHandle")), None)
     moved = 0
     if handle:
         moved = session.client.call("CancelMessageMoveTask", TaskHandle=handle)["ApproximateNumberOfMessagesMoved"]
     elif not is_listing and not is_active:
-        raise CallFailed("no move task of this queue is running", "ResourceNotFoundException")
+        raise CallFailed(f"no move task of this {kind} is running", "ResourceNotFoundException")
     elif not is_listing and not is_waiting:
-        raise CallFailed("the move task of this queue is being cancelled already; --list shows when it has ended")
+        raise CallFailed(f"the move task of this {kind} is being cancelled already; --list shows when it has ended")
     if not is_active:
-        warn_of_no_effect("while no move task of this queue is running", "is_cancelling", "is_waiting")
+        warn_of_no_effect(f"while no move task of this {kind} is running", "is_cancelling", "is_waiting")
     ended = _wait(session, source) if is_waiting and is_active else None
     if is_listing:
         _show(session, _list_tasks(session, source))
@@ -222,7 +231,7 @@ def _show(session: Session, tasks: list[dict[str, Any]]) -> None:
             task["Status"],
             task["ApproximateNumberOfMessagesMoved"],
             task.get(_TOTAL, ""),
-            task.get("DestinationArn", "their source queues"),
+            task.get("DestinationArn", "the subscriber" if ":sns:" in task.get("SourceArn", "") else "their source queues"),
             task.get("FailureReason", ""),
         ]
         for task in tasks

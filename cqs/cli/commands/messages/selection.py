@@ -22,7 +22,7 @@ _OPTIONS = (
     click.option(
         "--since",
         metavar="TIME",
-        help=f"Only messages that arrived in this queue at or after this time: {EXAMPLES}. The default time "
+        help=f"Only messages that arrived at or after this time: {EXAMPLES}. The default time "
         "zone is the local one.",
     ),
     click.option("--until", metavar="TIME", help="Only messages that arrived before this time."),
@@ -44,7 +44,12 @@ _OPTIONS = (
 
 def with_selection[C: Callable[..., Any]](function: C) -> C:
     """Adds the options; the command gets them as keyword arguments."""
-    for option in reversed(_OPTIONS):
+    return with_search(_OPTIONS[-1](function))
+
+
+def with_search[C: Callable[..., Any]](function: C) -> C:
+    """Adds the options that also apply to a topic's history, which are all but --from."""
+    for option in reversed(_OPTIONS[:-1]):
         function = option(function)
     return function
 
@@ -52,6 +57,29 @@ def with_selection[C: Callable[..., Any]](function: C) -> C:
 def read_selection(session: Session, given: Mapping[str, Any]) -> dict[str, Any]:
     """Returns the members of a request for these options, and prints the range of times. Only the last attribute
     counts. Raises UsageError."""
+    name, equals, value = "".join(given["attributes"][-1:]).partition("=")
+    members = {
+        **read_times(session, given),
+        "ContainsText": given["contains"] or None,
+        "MessageGroupId": given["group"] or None,
+        "AttributeName": name or None,
+        "AttributeValue": value if equals else None,
+        "SourceQueueName": given["origin"].rpartition("/")[2].rpartition(":")[2] if given["origin"] else None,
+    }
+    return {member: value for member, value in members.items() if value is not None}
+
+
+def read_strictly(session: Session, given: Mapping[str, Any]) -> dict[str, Any]:
+    """Reads the selection, and refuses the options of which a peek only warns: without them, more would be chosen."""
+    if len(given["attributes"]) > 1:
+        raise click.UsageError("--attribute can be given only once")
+    if "" in (*given.values(), *given["attributes"]):
+        raise click.UsageError("an option that selects messages is empty; leave it out to select them all")
+    return read_selection(session, given)
+
+
+def read_times(session: Session, given: Mapping[str, Any]) -> dict[str, int]:
+    """Returns the members for --since and --until, and prints the range. Raises UsageError."""
     now_ms = SystemClock().now_ms()
     try:
         times = {name: parse_moment_ms(given[name], now_ms) for name in ("since", "until") if given[name] is not None}
@@ -62,17 +90,7 @@ def read_selection(session: Session, given: Mapping[str, Any]) -> dict[str, Any]
         raise click.UsageError(f"--since is after --until: {told}")
     if times:
         session.warn(f"selecting what arrived {told}")
-    name, equals, value = "".join(given["attributes"][-1:]).partition("=")
-    members = {
-        "Since": times.get("since"),
-        "Until": times.get("until"),
-        "ContainsText": given["contains"] or None,
-        "MessageGroupId": given["group"] or None,
-        "AttributeName": name or None,
-        "AttributeValue": value if equals else None,
-        "SourceQueueName": given["origin"].rpartition("/")[2].rpartition(":")[2] if given["origin"] else None,
-    }
-    return {member: value for member, value in members.items() if value is not None}
+    return {name.title(): at_ms for name, at_ms in times.items()}
 
 
 def warn_of_unknown_origin(session: Session, url: str, members: Mapping[str, Any]) -> None:

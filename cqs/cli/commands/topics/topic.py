@@ -14,6 +14,7 @@ from cqs.cli.commands.group import AliasedGroup
 from cqs.cli.commands.parameters import pairs, read_attributes, read_body, read_policy, read_queue_attributes
 from cqs.cli.commands.queues.create import add_fifo_suffix, ensure_dead_letter_queue
 from cqs.cli.commands.server_command import Session, confirmed, server_command, table
+from cqs.cli.commands.topics import history
 from cqs.cli.commands.topics.kept import kept, purge, redrive, refuse_if_copies_wait
 from cqs.cli.commands.topics.subscribers import find_subscription, infer_protocol, list_webhooks
 from cqs.cli.transfer.export_format import SubscriptionEntry
@@ -22,11 +23,13 @@ from cqs.client import CallFailed, Client
 from cqs.client.optional import optional_calls
 from cqs.config.topics import FILTER_SCOPES
 from cqs.errors import SUBSCRIPTION_EXISTS
+from cqs.model.history import ARCHIVE_POLICY, HISTORY_TAG, REPLAY_POLICY
 from cqs.model.topic import SQS, WEBHOOK_PROTOCOLS, is_masked, mask_password, redact_url
 from cqs.service.inheritance import inherit_attributes
 from cqs.service.permissions import add_topic_statement
 from cqs.service.pools.rules import infer_type
 from cqs.service.topics import portability
+from cqs.util.moment import EXAMPLES
 
 
 @server_command
@@ -49,16 +52,23 @@ def ls(session: Session, prefix: str) -> None:
     help="A topic attribute, such as Policy=file://policy.json.",
 )
 @click.option("-t", "--tag", multiple=True, metavar="NAME=VALUE")
-def create(session: Session, name: str, is_fifo: bool, attribute: Sequence[str], tag: Sequence[str]) -> None:
+@click.option("--history", "retention", metavar="TIME", help=history.HISTORY_HELP)
+def create(session: Session, name: str, is_fifo: bool, attribute: Sequence[str], tag: Sequence[str], retention: str | None) -> None:
     """Create a topic and print its ARN.
 
     A NAME that ends in .fifo makes a FIFO topic. If the topic already exists with the same attributes, the command
     succeeds.
     """
-    attributes = read_queue_attributes(attribute)
-    arn = create_topic(session.client, add_fifo_suffix(name) if is_fifo else name, attributes, pairs("--tag", tag))
+    name = add_fifo_suffix(name) if is_fifo else name
+    attributes, tags = read_queue_attributes(attribute), pairs("--tag", tag)
+    if retention is not None:
+        if ARCHIVE_POLICY in attributes or HISTORY_TAG in tags:
+            raise click.UsageError(f"give either --history, or {ARCHIVE_POLICY} or {HISTORY_TAG}")
+        more_attributes, more_tags = history.choose_history(name, retention)
+        attributes, tags = attributes | more_attributes, tags | more_tags
+    arn = create_topic(session.client, name, attributes, tags)
     session.warn(*check_resource_policy(attributes.get("Policy", ""), arn))
-    session.warn(*portability.describe(portability.list_topic_faults(attributes, pairs("--tag", tag))))
+    session.warn(*portability.describe(portability.list_topic_faults(attributes, tags)))
     session.report({"TopicArn": arn}, arn)
 
 
@@ -149,6 +159,8 @@ def delete(session: Session, topic: str, is_sure: bool) -> None:
     help="Change the policies of the queue and the dead-letter queue to let the topic send. Use this with auth "
     "= enforced.",
 )
+@click.option("--since", metavar="TIME", help=f"First deliver the topic's history from this time on: {EXAMPLES}.")
+@history.with_rate
 def subscribe(
     session: Session,
     topic: str,
@@ -160,6 +172,8 @@ def subscribe(
     delivery_policy: str | None,
     is_webhook: bool,
     is_allowing: bool,
+    since: str | None,
+    rate: int | None,
 ) -> None:
     """Subscribe a queue, a webhook's URL or an e-mail address. The command prints the subscription's ARN.
 
@@ -171,6 +185,8 @@ def subscribe(
     """
     if filter_on and policy is None:
         raise click.UsageError("--filter-on needs --filter")
+    if rate and since is None:
+        raise click.UsageError("--rate needs --since")
     client = session.client
     protocol = subscriber.partition("://")[0] if is_webhook else infer_protocol(client, subscriber)
     if (is_webhook or delivery_policy is not None) and protocol not in WEBHOOK_PROTOCOLS:
@@ -193,11 +209,16 @@ def subscribe(
         }
         if not attributes["FilterPolicy"]:
             raise click.UsageError("--filter is empty; without the option, the queue gets every message")
+    if since is not None:
+        attributes[REPLAY_POLICY] = history.build_replay_policy(session, since, rate)
     arn, endpoint = find_topic(client, topic), client.queue_arn(subscriber) if protocol == SQS else subscriber
     if dead_letter is not None:
         read_inherited = partial(_read_inherited, client, arn, endpoint if protocol == SQS else "", dead_letter)
         dead = client.queue_arn(ensure_dead_letter_queue(client, dead_letter, read_inherited))
         attributes["RedrivePolicy"] = json.dumps({"deadLetterTargetArn": dead})
+    allow = partial(_allow_topic, client, [subscriber if protocol == SQS else None, dead_letter], arn)
+    if is_allowing and since is not None:  # The replay begins at once, and fails if the queue refuses it.
+        allow()
     try:
         answer = client.call_sns(
             "Subscribe",
@@ -208,17 +229,20 @@ def subscribe(
             ReturnSubscriptionArn="true",
         )
     except CallFailed as error:
+        if SUBSCRIPTION_EXISTS in str(error) and since is not None:
+            raise error.hinted("`cqs topic replay` sends the history to an existing subscriber") from error
         if SUBSCRIPTION_EXISTS in str(error):
             raise error.hinted("change it in the console, or with `aws sns set-subscription-attributes`") from error
         raise
     session.report(answer, answer["SubscriptionArn"])
     if is_allowing:
-        for queue in filter(None, [subscriber if protocol == SQS else None, dead_letter]):
-            _allow_topic(client, queue, arn)
+        allow()
     if protocol == SQS and _is_refused(client, answer["SubscriptionArn"]):
         if is_allowing:
             raise CallFailed(f"{subscriber} is subscribed, but a Deny in its policy refuses this topic")
-        session.warn(f"{subscriber} {REFUSING} and gets no copies; repeat the command with --allow-topic")
+        cure = "repeat the command with --allow-topic"
+        cure += "" if since is None else " and without --since, and then use `cqs topic replay`"
+        session.warn(f"{subscriber} {REFUSING} and gets no copies; {cure}")
 
 
 @server_command
@@ -295,7 +319,9 @@ def publish(
 
 command = AliasedGroup(
     commands={
-        str(one.name): one for one in (ls, create, show, delete, subscribe, unsubscribe, publish, kept, redrive, purge)
+        **{str(one.name): one for one in (ls, create, show, delete, subscribe, unsubscribe, publish)},
+        **{"set": history.set_, "search": history.search, "replay": history.replay},
+        **{str(one.name): one for one in (kept, redrive, purge)},
     },
     help="Manage SNS topics. A published message goes to every subscribed queue and webhook whose filter it "
     "matches.\n\nTOPIC is a name or an ARN. SUBSCRIBER is a queue, a webhook's URL, an e-mail address, or a "
@@ -312,12 +338,12 @@ def _read_inherited(client: Client, topic_arn: str, queue_arn: str, heir: str) -
     return inherit_attributes(attributes, queue_arn.rpartition(":")[2], heir)
 
 
-def _allow_topic(client: Client, queue: str, topic_arn: str) -> None:
-    url = client.queue_url(queue)
-    found = client.call("GetQueueAttributes", QueueUrl=url, AttributeNames=["Policy", "QueueArn"])["Attributes"]
-    policy = add_topic_statement(found.get("Policy", ""), found["QueueArn"], topic_arn)
-    if policy != found.get("Policy"):
-        client.call("SetQueueAttributes", QueueUrl=url, Attributes={"Policy": policy})
+def _allow_topic(client: Client, queues: Sequence[str | None], topic_arn: str) -> None:
+    for url in map(client.queue_url, filter(None, queues)):
+        found = client.call("GetQueueAttributes", QueueUrl=url, AttributeNames=["Policy", "QueueArn"])["Attributes"]
+        policy = add_topic_statement(found.get("Policy", ""), found["QueueArn"], topic_arn)
+        if policy != found.get("Policy"):
+            client.call("SetQueueAttributes", QueueUrl=url, Attributes={"Policy": policy})
 
 
 def _is_refused(client: Client, subscription_arn: str) -> bool:
