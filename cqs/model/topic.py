@@ -29,6 +29,8 @@ HISTORY_ACCOUNT = "history"
 INTERNAL_ACCOUNTS = (KEPT_ACCOUNT, WEBHOOK_ACCOUNT, HISTORY_ACCOUNT)
 SQS, WEBHOOK_PROTOCOLS, EMAIL_PROTOCOLS = "sqs", ("http", "https"), ("email", "email-json")
 MASK = "****"
+DELETED_S = 60
+"""For how long SubscriptionsDeleted counts an ended subscription. On SNS, that is less than 90 seconds."""
 _PASSWORD = re.compile(r"\A((?:[^/]*//)?[^:/?#]*:)(?:[^/?#]+|(?!@|[0-9]*[/?#]|[0-9a-fA-F:.]*\]).+)@", re.DOTALL)
 """Matches a URL up to the end of its password. The second alternative is for a password with an unescaped /, ? or #,
 which is neither a port nor part of IPv6."""
@@ -154,6 +156,8 @@ class Topic(msgspec.Struct, frozen=True, kw_only=True):
     """When it last got or lost its KMS key, or 0 if it never has since its creation."""
     history: History | None = None
     """For how long it keeps its messages, or None if it keeps none."""
+    unsubscribes: dict[int, int] = {}
+    """How many subscriptions were ended lately, by the Unix time (s) of their end."""
 
     @property
     def key(self) -> TopicName:
@@ -211,6 +215,10 @@ class Topic(msgspec.Struct, frozen=True, kw_only=True):
     def last_joined_ms(self) -> int:
         """The highest `Replay.joined_ms` of its subscriptions, or 0."""
         return max((one.replay.joined_ms for one in self.subscriptions if one.replay), default=0)
+
+    def list_unsubscribes(self, now_ms: int) -> dict[int, int]:
+        """Returns those of `unsubscribes` that SubscriptionsDeleted still counts."""
+        return {at_s: count for at_s, count in self.unsubscribes.items() if now_ms // 1_000 - at_s < DELETED_S}
 
     def find_subscription(self, subscription_id: str) -> Subscription | None:
         start, end = self._locate(subscription_id)

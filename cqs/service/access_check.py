@@ -102,7 +102,7 @@ def _find_action(text: str, service_of_arn: str) -> tuple[str, Action]:
     row = next((one for one in rows.values() if one.name.lower() == name), None)
     if row is None or prefix not in ("", "sqs", "sns", "sts"):
         raise IdentityError(f"{text[:100]!r} is no action; write one such as SendMessage or sns:Publish.")
-    service = "sns" if row is SNS.get(row.name) or row.resource == "subscription" else "sqs"
+    service = "sns" if row is SNS.get(row.name) or row.resource in ("topic", "subscription") else "sqs"
     if service_of_arn not in ("", service):
         raise IdentityError(f"{row.name} is not performed on a resource of {service_of_arn}.")
     return service, row

@@ -2,6 +2,7 @@
 StoreUnavailable and OutcomeUnknown. `cqs.auth.topics` decides beforehand whether the caller may name a queue."""
 
 import re
+from collections import Counter
 from collections.abc import Mapping
 from secrets import token_hex
 from uuid import UUID
@@ -134,7 +135,15 @@ async def set_attributes(engine: Engine, topic: Topic, subscription_id: str, cha
 
 async def unsubscribe(engine: Engine, topic: Topic, subscription_id: str) -> None:
     """Removes the subscription, if the topic still has it. What still waits for a webhook is discarded."""
-    await topics.edit(engine, topic, lambda current: current.without_subscription(subscription_id))
+
+    def change(current: Topic) -> Topic:
+        if current.find_subscription(subscription_id) is None:
+            return current
+        now_ms = engine.clock.now_ms()
+        counts = Counter(current.list_unsubscribes(now_ms)) + Counter([now_ms // 1_000])
+        return replace(current.without_subscription(subscription_id), unsubscribes=dict(counts))
+
+    await topics.edit(engine, topic, change)
     backlog.discard(engine, topic, filter(None, [topic.find_subscription(subscription_id)]))
 
 

@@ -80,6 +80,7 @@ class Shop:
                 "AWSAccountIds": [THEIRS],
                 "AWSAccountId": [THEIRS],
                 "AttributeName": "x",
+                "Since": 0,
                 "Address": "redis://127.0.0.1:1",
             },
             **{"Actions": [], "ActionName": ["Receive"], "Attributes": {"DelaySeconds": "1"}},

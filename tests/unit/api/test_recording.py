@@ -121,6 +121,10 @@ async def change_topics(root, monkeypatch):
     finish_awaited_tasks(monkeypatch)
     await root.sqs("RedriveSubscription", f"{ARN}: kept copies", **one)
     await root.sqs("PurgeKeptCopies", "kept copies purged", **one)
+    await root.sns("TagResource", "cqs:history", ResourceArn=TOPIC, Tags=[{"Key": "cqs:history", "Value": "1h"}])
+    await root.sqs("ReplayHistory", None, **one, Since=0, DryRun=True)
+    await root.sqs("ReplayHistory", f"{ARN}: replay since 1970-01-01T00:00:00.000Z", **one, Since=0)
+    await root.sns("UntagResource", "cqs:history", ResourceArn=TOPIC, TagKeys=["cqs:history"])
     await root.twice("sns", "Unsubscribe", f"{ARN}: unsubscribed", **one)
     await root.twice("sns", "Subscribe", f"{TOPIC} https ", TopicArn=TOPIC, Protocol="https", Endpoint=HOOK)
     (hook,) = (await topics.find(root.world.bench.engine, TopicName(OURS, "news"))).subscriptions

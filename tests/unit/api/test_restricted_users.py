@@ -29,6 +29,7 @@ FURTHER = {
     "SetSubscriptionAttributes": [SEND],
     "PeekKeptCopies": [RECEIVE, "sqs:GetQueueAttributes"],
     "RedriveSubscription": [SEND],
+    "ReplayHistory": [SEND],
     "PurgeKeptCopies": ["sqs:PurgeQueue"],
 }
 """What the calls below need beyond their row."""

@@ -6,9 +6,10 @@ from cqs.api.actions.sns.lookup import check_faults, find_topic, take_page
 from cqs.api.context import Context
 from cqs.api.errors import ValidationError
 from cqs.auth.restrictions import authorize_adding, authorize_identity, authorize_policy, authorize_removing
-from cqs.auth.topics import authorize_role
-from cqs.errors import InvalidParameter, InvalidSnsAttributeName, NotFound, ResourceNotFound
+from cqs.auth.topics import authorize, authorize_role
+from cqs.errors import AccessDenied, InvalidParameter, InvalidSnsAttributeName, NotFound, ResourceNotFound
 from cqs.model import limits
+from cqs.model.history import HISTORY_TAG
 from cqs.model.options.tag_names import UNFINISHED
 from cqs.model.topic import Topic, TopicName
 from cqs.service.topics import permissions, portability, rules, topics
@@ -70,7 +71,7 @@ async def get_topic_attributes(
         **policy.describe_topic(topic),
         "SubscriptionsConfirmed": str(len(topic.subscriptions) - pending),
         "SubscriptionsPending": str(pending - cancelled),
-        "SubscriptionsDeleted": str(cancelled),
+        "SubscriptionsDeleted": str(cancelled + sum(topic.list_unsubscribes(context.engine.clock.now_ms()).values())),
     }
     if topic.history:
         attributes["BeginningArchiveTime"] = format_time(topic.history.find_beginning_ms(context.engine.clock.now_ms()))
@@ -95,6 +96,8 @@ async def set_topic_attributes(context: Context, request: shapes.SetTopicAttribu
 
 async def tag_resource(context: Context, request: shapes.TagResourceRequest) -> shapes.EmptyResponse:
     tags, topic = _parse_tags(request.tags), await _find_resource(context, request.resource_arn)
+    if HISTORY_TAG in tags and tags[HISTORY_TAG] != topic.tags.get(HISTORY_TAG):
+        _authorize_history(context, topic)
     check_faults(context, topic.name, portability.list_tag_faults(tags, topic.tags))
     await topics.tag(context.engine, topic, tags)
     return shapes.EmptyResponse()
@@ -105,6 +108,8 @@ async def untag_resource(context: Context, request: shapes.UntagResourceRequest)
         rule = f"Member must satisfy constraint: [{_AT_MOST.format(limits.TAG_KEY_MAX)}, {_AT_LEAST.format(1)}]"
         raise _build_violation(f"[{', '.join(request.tag_keys)}]", "tagKeys", rule)
     topic = await _find_resource(context, request.resource_arn)
+    if HISTORY_TAG in request.tag_keys:
+        _authorize_history(context, topic)
     await topics.untag(context.engine, topic, set(request.tag_keys))
     return shapes.EmptyResponse()
 
@@ -134,6 +139,15 @@ async def _find_resource(context: Context, arn: str) -> Topic:
         return (await find_topic(context, arn, "ResourceArn")).topic
     except NotFound as error:
         raise ResourceNotFound("Resource does not exist") from error
+
+
+def _authorize_history(context: Context, topic: Topic) -> None:
+    """Checks that the caller may change the tag of the history, which is a setting and can delete messages."""
+    try:
+        authorize(context.access.mode, context.caller, "SetTopicAttributes", topic.arn, topic)
+    except AccessDenied as error:
+        error.hinted(f"The tag {HISTORY_TAG} is a setting of the topic.")
+        raise
 
 
 def _check_length(value: str, member: str, low: int, high: int) -> None:
