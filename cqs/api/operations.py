@@ -203,6 +203,7 @@ EXTENSIONS: tuple[Operation, ...] = (
     define(kept.redrive_subscription),
     define(kept.purge_kept_copies),
     define(kept.list_webhooks),
+    define(history.describe_history),
     define(history.peek_history),
     define(history.replay_history),
     define(extensions.health_check),

@@ -323,5 +323,6 @@ class Actions(BatchCaller):
     redrive_subscription = _derive(kept.RedriveSubscriptionRequest, kept.RedriveSubscriptionResult)
     purge_kept_copies = _derive(kept.PurgeKeptCopiesRequest, Output)
     list_webhooks = _derive(kept.ListWebhooksRequest, kept.ListWebhooksResult)
+    describe_history = _derive(history.DescribeHistoryRequest, history.DescribeHistoryResult)
     peek_history = _derive(history.PeekHistoryRequest, history.PeekHistoryResult)
     replay_history = _derive(history.ReplayHistoryRequest, history.ReplayHistoryResult)

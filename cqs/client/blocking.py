@@ -169,6 +169,7 @@ class Client:
     redrive_subscription = _block(Actions.redrive_subscription)
     purge_kept_copies = _block(Actions.purge_kept_copies)
     list_webhooks = _block(Actions.list_webhooks)
+    describe_history = _block(Actions.describe_history)
     peek_history = _block(Actions.peek_history)
     replay_history = _block(Actions.replay_history)
 

@@ -5,6 +5,20 @@ from cqs.shapes.messages import MessageAttributeValue
 from cqs.shapes.shape import Int32, Output, Shape
 
 
+class DescribeHistoryRequest(Shape, frozen=True, kw_only=True, gc=False):
+    """Asks for the retention and the size of a topic's history."""
+
+    topic_arn: str
+
+
+class DescribeHistoryResult(Output, frozen=True, kw_only=True, gc=False):
+    """Describes a topic's history. `retention_period` is in seconds, and is 0 if the topic keeps none."""
+
+    retention_period: int
+    approximate_number_of_messages: int
+    approximate_number_of_bytes: int
+
+
 class PeekHistoryRequest(Shape, frozen=True, kw_only=True, gc=False):
     """Asks for a page of the messages in a topic's history that match all filters."""
 

@@ -1,5 +1,5 @@
-"""Serves PeekHistory and ReplayHistory. These are CQS's own actions, so they use SQS's protocol and errors. They raise
-ResourceNotFound, and the errors of `cqs.service.history.access`."""
+"""Serves DescribeHistory, PeekHistory and ReplayHistory. These are CQS's own actions, so they use SQS's protocol and
+errors. They raise ResourceNotFound, and the errors of `cqs.service.history.access`."""
 
 from cqs.api.actions.extensions import parse_filter, parse_token
 from cqs.api.actions.message_attributes import to_wire
@@ -7,11 +7,22 @@ from cqs.api.actions.move_tasks import read_rate
 from cqs.api.actions.sns.kept import find_recovery, write_token
 from cqs.api.actions.sns.lookup import find_topic, word_as_sqs
 from cqs.api.context import Context
-from cqs.service.history import access
+from cqs.service.history import access, upkeep
 from cqs.service.history.rules import Span
 from cqs.service.peek import COUNT_DEFAULT
 from cqs.shapes import history as shapes
 from cqs.shapes.extensions import MessageSelection
+
+
+async def describe_history(context: Context, request: shapes.DescribeHistoryRequest) -> shapes.DescribeHistoryResult:
+    with word_as_sqs():
+        topic = (await find_topic(context, request.topic_arn)).topic
+    size = await upkeep.read_size(context.engine, topic)
+    return shapes.DescribeHistoryResult(
+        retention_period=topic.history.retention_ms // 1_000 if topic.history else 0,
+        approximate_number_of_messages=size.messages,
+        approximate_number_of_bytes=size.bytes,
+    )
 
 
 async def peek_history(context: Context, request: shapes.PeekHistoryRequest) -> shapes.PeekHistoryResult:

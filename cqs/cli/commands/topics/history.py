@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from typing import Any
 
 import click
@@ -12,7 +13,8 @@ from cqs.cli.commands.no_effect import warn_of_no_effect
 from cqs.cli.commands.server_command import Session, confirmed, retrying_command, server_command, table
 from cqs.cli.commands.topics.subscribers import find_subscription
 from cqs.cli.transfer.topic_calls import find_topic, read_tags
-from cqs.client import Client
+from cqs.client import CallFailed, Client
+from cqs.client.optional import optional_calls
 from cqs.model.history import ARCHIVE_POLICY, DAY_MS, HISTORY_TAG, RETENTION_DAYS_MAX
 from cqs.model.limits import MOVE_RATE_MAX
 from cqs.service.history.rules import RATE, TAG_MS_MIN, read_archive_policy
@@ -21,6 +23,7 @@ from cqs.util.duration import parse_duration_ms
 from cqs.util.moment import EXAMPLES, write_moment
 from cqs.util.plural import counted
 
+_UNITS_S = {"d": 86_400, "h": 3_600, "m": 60, "s": 1}
 HISTORY_HELP = "Keep published messages for this long, such as 7d, so that they can be searched and replayed."
 with_rate = click.option(
     "--rate", type=click.IntRange(1, MOVE_RATE_MAX), metavar="N", help="Maximum number of messages to replay per second."
@@ -130,6 +133,22 @@ def build_replay_policy(session: Session, since: str, rate: int | None) -> str:
     """Returns the ReplayPolicy with which a new subscriber catches up. Raises UsageError."""
     start = format_time(selection.read_times(session, {"since": since, "until": None})["Since"])
     return json.dumps({"PointType": "Timestamp", "StartingPoint": start} | ({RATE: rate} if rate else {}))
+
+
+def describe(client: Client, arn: str) -> dict[str, int]:
+    """Returns the result of DescribeHistory, or nothing if the topic keeps no history or the server does not tell."""
+    with suppress(CallFailed), optional_calls():
+        found = client.call("DescribeHistory", TopicArn=arn)
+        return found if found["RetentionPeriod"] else {}
+    return {}
+
+
+def summarize(found: Mapping[str, int]) -> str:
+    """Returns what `describe` has found, as a phrase."""
+    messages, size = counted(found["ApproximateNumberOfMessages"], "message"), found["ApproximateNumberOfBytes"]
+    retention_s = found["RetentionPeriod"]
+    unit, unit_s = next(one for one in _UNITS_S.items() if retention_s % one[1] == 0)
+    return f"{retention_s // unit_s}{unit}, about {messages} and {counted(size, 'byte')}"
 
 
 def _read_retention_ms(client: Client, arn: str) -> int:

@@ -75,7 +75,7 @@ def create(session: Session, name: str, is_fifo: bool, attribute: Sequence[str],
 @server_command
 @click.argument("topic")
 def show(session: Session, topic: str) -> None:
-    """Show a topic's attributes, tags and subscriptions."""
+    """Show a topic's attributes, tags and subscriptions, and the size of its history."""
     found = describe_topic(session.client, find_topic(session.client, topic))
     if any(one.protocol in WEBHOOK_PROTOCOLS for one in found.subscriptions):
         session.warn(
@@ -85,10 +85,14 @@ def show(session: Session, topic: str) -> None:
                 if one.problem
             )
         )
+    has_history = ARCHIVE_POLICY in found.attributes or HISTORY_TAG in found.tags
+    size = history.describe(session.client, found.arn) if has_history else {}
     if session.is_json:
-        session.show_json({name: value for name, value in msgspec.to_builtins(found).items() if name != "Type"})
+        shown = {name: value for name, value in msgspec.to_builtins(found).items() if name != "Type"}
+        session.show_json(shown | ({"History": size} if size else {}))
         return
     tags = [(f"tag {name}", value) for name, value in found.tags.items()]
+    tags += [("history", history.summarize(size))] if size else []
     click.echo(table(["name", "value"], [("TopicArn", found.arn), *sorted(found.attributes.items()), *tags]))
     rows = [_to_row(one, found.arn.split(":")[4]) for one in found.subscriptions]
     titles = ["queue", "raw", "dead letters", "filter on", "filter"]

@@ -36,6 +36,11 @@ async def test_history_is_lengthened_at_once_but_cut_only_if_confirmed(shell, na
     await topic(shell, "delete", name, "--yes")
 
 
+async def test_topic_is_shown_with_the_retention_and_the_size_of_its_history(shell):
+    assert "1h, about 5 messages and " in await topic(shell, "show", "t")
+    assert (await shell.json("topic", "show", "t"))["History"]["RetentionPeriod"] == 3_600
+
+
 async def test_search_reads_page_by_page(shell, monkeypatch):
     monkeypatch.setattr(entries, "READ_COUNT_MAX", 2)
     monkeypatch.setattr(peek, "SCAN_DEFAULT", 2)
