@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from cqs.model.identity import Mode
 from tests.unit.api.restricted_shop import ARN, Shop, allow, deny
 from tests.unit.api.restricted_shop import TOPIC as SHOPS_TOPIC
 from tests.unit.api.signed_world import members
@@ -59,7 +60,7 @@ async def test_replay_is_listed_and_cancelled_only_by_the_account_of_its_subscri
 
 
 async def test_restricted_user_needs_more_than_the_right_to_set_attributes_or_tags():
-    shop = await Shop.make()
+    shop = await Shop.make(Mode.SIGNED)
     await shop.restrict(allow("*"))
     assert await shop.refusal("TagResource", "sns", ResourceArn=SHOPS_TOPIC, Tags=WEEK) == ""
     own = {"SubscriptionArn": shop.subscription}
@@ -83,5 +84,5 @@ async def test_ended_subscription_is_counted_as_deleted_for_a_minute(accounts):
         assert await accounts.code("bob", "Unsubscribe", **accounts.own) == ""
 
     assert await count() == "1"
-    accounts.world.bench.clock.advance(60_000)
+    accounts.world.bench.clock.advance_ms(60_000)
     assert await count() == "0"

@@ -158,7 +158,7 @@ def _read_retention_ms(client: Client, arn: str) -> int:
         return 0
     if arn.endswith(".fifo"):
         return read_archive_policy(attributes[ARCHIVE_POLICY])
-    return parse_duration_ms(read_tags(client, arn)[HISTORY_TAG])
+    return parse_duration_ms(read_tags(client, arn).get(HISTORY_TAG, "0"))
 
 
 def _search(client: Client, arn: str, count: int, members: Mapping[str, Any]) -> Iterator[dict[str, Any]]:

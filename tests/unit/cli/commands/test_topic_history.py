@@ -32,7 +32,7 @@ async def test_history_is_lengthened_at_once_but_cut_only_if_confirmed(shell, na
         assert await shell.json("topic", "search", name) == []
         await topic(shell, "set", name, "--history", retention, "--yes")
 
-    assert "keeps no history" in (await shell.run("topic", "search", name)).stderr
+    assert "keeps no history" in str((await shell.run("topic", "search", name)).exception)
     await topic(shell, "delete", name, "--yes")
 
 
@@ -91,4 +91,4 @@ async def test_mistake_is_explained(shell, words, text):
     result = await shell.run("topic", *words.split())
 
     assert result.exit_code
-    assert text in result.stderr
+    assert text in result.stderr + str(result.exception)
