@@ -148,7 +148,9 @@ HISTORIES = Feature(
      "ReplayScope.since_ms", "ReplayScope.until_ms", "ReplayScope.cutoff", "ReplayScope.replay_id", "ReplayScope.count",
      "ReplayScope.start_id", "ReplayScope.last_sequence", "ReplayScope.last_id"),
 )  # fmt: skip
-UNSUBSCRIBES = Feature("unsubscribes", "SubscriptionsDeleted needs", 1, False, ("Topic.unsubscribes",), is_guarded=False)
+UNSUBSCRIBES = Feature(
+    "unsubscribes", "SubscriptionsDeleted needs", 1, False, ("Topic.unsubscribes",), is_guarded=False
+)
 
 FEATURES = tuple(one for one in list(globals().values()) if isinstance(one, Feature))
 NAMES = tuple(one.name for one in FEATURES)

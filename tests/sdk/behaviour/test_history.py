@@ -108,7 +108,19 @@ def test_pool_catches_up(sns, sqs, unique, topic, subscribe):
 
 def test_commands_subscribe_with_the_last_hour_and_follow_a_replay(sns, sqs, server, topic, new_queue):
     def run(*words):
-        command = [sys.executable, "-m", "cqs", "topic", *words, "--since", "1h", "-o", "json", "--endpoint", server.url]
+        command = [
+            sys.executable,
+            "-m",
+            "cqs",
+            "topic",
+            *words,
+            "--since",
+            "1h",
+            "-o",
+            "json",
+            "--endpoint",
+            server.url,
+        ]
         return json.loads(subprocess.run(command, capture_output=True, check=True, timeout=30).stdout)
 
     sns.publish(TopicArn=topic, Message="plain")

@@ -72,13 +72,18 @@ async def test_restricted_user_needs_more_than_the_right_to_set_attributes_or_ta
     assert "SNS:Subscribe" in await shop.refusal("CancelMessageMoveTask", **handle)
     assert "SNS:Subscribe" in await shop.refusal("ListMessageMoveTasks", SourceArn=shop.subscription)
     assert await shop.refusal("TagResource", "sns", ResourceArn=SHOPS_TOPIC, Tags=WEEK) == ""
-    for action, given in (("TagResource", {"Tags": [WEEK[0] | {"Value": "1m"}]}), ("UntagResource", {"TagKeys": ["cqs:history"]})):
+    for action, given in (
+        ("TagResource", {"Tags": [WEEK[0] | {"Value": "1m"}]}),
+        ("UntagResource", {"TagKeys": ["cqs:history"]}),
+    ):
         assert "SNS:SetTopicAttributes" in await shop.refusal(action, "sns", ResourceArn=SHOPS_TOPIC, **given)
 
 
 async def test_ended_subscription_is_counted_as_deleted_for_a_minute(accounts):
     async def count():
-        return (await accounts.call("alice", "GetTopicAttributes", TopicArn=TOPIC))["Attributes"]["SubscriptionsDeleted"]
+        return (await accounts.call("alice", "GetTopicAttributes", TopicArn=TOPIC))["Attributes"][
+            "SubscriptionsDeleted"
+        ]
 
     for _ in range(2):
         assert await accounts.code("bob", "Unsubscribe", **accounts.own) == ""

@@ -8,7 +8,14 @@ from contextlib import contextmanager
 from cqs.api.context import Context
 from cqs.api.request import is_from_command
 from cqs.auth.topics import authorize
-from cqs.errors import AccessDenied, InvalidClientTokenId, InvalidParameter, InvalidParameterValue, NotFound, ResourceNotFound
+from cqs.errors import (
+    AccessDenied,
+    InvalidClientTokenId,
+    InvalidParameter,
+    InvalidParameterValue,
+    NotFound,
+    ResourceNotFound,
+)
 from cqs.model import limits
 from cqs.model.identity import Mode
 from cqs.service.topics import portability, rules

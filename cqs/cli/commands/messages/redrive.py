@@ -231,7 +231,9 @@ def _show(session: Session, tasks: list[dict[str, Any]]) -> None:
             task["Status"],
             task["ApproximateNumberOfMessagesMoved"],
             task.get(_TOTAL, ""),
-            task.get("DestinationArn", "the subscriber" if ":sns:" in task.get("SourceArn", "") else "their source queues"),
+            task.get(
+                "DestinationArn", "the subscriber" if ":sns:" in task.get("SourceArn", "") else "their source queues"
+            ),
             task.get("FailureReason", ""),
         ]
         for task in tasks

@@ -22,8 +22,7 @@ _OPTIONS = (
     click.option(
         "--since",
         metavar="TIME",
-        help=f"Only messages that arrived at or after this time: {EXAMPLES}. The default time "
-        "zone is the local one.",
+        help=f"Only messages that arrived at or after this time: {EXAMPLES}. The default time zone is the local one.",
     ),
     click.option("--until", metavar="TIME", help="Only messages that arrived before this time."),
     click.option("--contains", metavar="TEXT", help="Only messages whose body contains this text, ignoring case."),

@@ -26,7 +26,10 @@ from cqs.util.plural import counted
 _UNITS_S = {"d": 86_400, "h": 3_600, "m": 60, "s": 1}
 HISTORY_HELP = "Keep published messages for this long, such as 7d, so that they can be searched and replayed."
 with_rate = click.option(
-    "--rate", type=click.IntRange(1, MOVE_RATE_MAX), metavar="N", help="Maximum number of messages to replay per second."
+    "--rate",
+    type=click.IntRange(1, MOVE_RATE_MAX),
+    metavar="N",
+    help="Maximum number of messages to replay per second.",
 )
 
 
@@ -54,7 +57,9 @@ def set_(session: Session, topic: str, retention: str, is_sure: bool) -> None:
 
 @server_command
 @click.argument("topic")
-@click.option("-n", "--count", type=click.IntRange(1), default=10, show_default=True, help="Maximum number of messages.")
+@click.option(
+    "-n", "--count", type=click.IntRange(1), default=10, show_default=True, help="Maximum number of messages."
+)
 @selection.with_search
 def search(session: Session, topic: str, count: int, **given: Any) -> None:
     """Show the messages in a topic's history, oldest first, without replaying them."""
@@ -77,7 +82,9 @@ def search(session: Session, topic: str, count: int, **given: Any) -> None:
 @click.option("--until", metavar="TIME", help="Replay only what was published before this time. [default: now]")
 @click.option("--dry-run", "is_dry", is_flag=True, help="Count the messages without sending them.")
 @with_rate
-@click.option("--wait", "is_waiting", is_flag=True, help="Show progress until the replay ends. Exit with 1 if it fails.")
+@click.option(
+    "--wait", "is_waiting", is_flag=True, help="Show progress until the replay ends. Exit with 1 if it fails."
+)
 @click.option("--list", "is_listing", is_flag=True, help="Show the replays to SUBSCRIBER, newest first.")
 @click.option("--cancel", "is_cancelling", is_flag=True, help="Cancel the running replay to SUBSCRIBER.")
 def replay(
@@ -102,7 +109,7 @@ def replay(
         return
     if given["since"] is None:
         raise click.UsageError("say with --since where the replay begins, such as --since 1h")
-    members = selection.read_times(session, given) | {"SubscriptionArn": arn, RATE: rate}
+    members: dict[str, Any] = {**selection.read_times(session, given), "SubscriptionArn": arn, RATE: rate}
     answer = session.client.call("ReplayHistory", DryRun=is_dry, **members)
     if is_dry:
         warn_of_no_effect("with --dry-run", "rate", "is_waiting")

@@ -53,7 +53,9 @@ def ls(session: Session, prefix: str) -> None:
 )
 @click.option("-t", "--tag", multiple=True, metavar="NAME=VALUE")
 @click.option("--history", "retention", metavar="TIME", help=history.HISTORY_HELP)
-def create(session: Session, name: str, is_fifo: bool, attribute: Sequence[str], tag: Sequence[str], retention: str | None) -> None:
+def create(
+    session: Session, name: str, is_fifo: bool, attribute: Sequence[str], tag: Sequence[str], retention: str | None
+) -> None:
     """Create a topic and print its ARN.
 
     A NAME that ends in .fifo makes a FIFO topic. If the topic already exists with the same attributes, the command
