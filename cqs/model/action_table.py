@@ -129,8 +129,8 @@ PeekKeptCopies      own                          subscription read_only     no  
 RedriveSubscription own                          subscription operator      no    size   logged  no     never    none  none  Subscribe+Publish
 PurgeKeptCopies     own                          subscription operator      no    size   logged  no     never    none  none  Subscribe+Unsubscribe
 ListWebhooks        own                          topic        read_only     no    size   read    no     always   none  none  ListSubscriptionsByTopic
-DescribeHistory     GetTopicAttributes           topic        read_only     yes   size   read    no     always   none  none  GetTopicAttributes
-PeekHistory         Subscribe                    topic        operator      yes   page   read    no     always   none  none  Subscribe
+DescribeHistory     own                          topic        read_only     no    size   read    no     always   none  none  GetTopicAttributes
+PeekHistory         own                          topic        operator      no    page   read    no     always   none  none  Subscribe
 ReplayHistory       own                          subscription operator      no    page   logged  no     never    none  none  Subscribe+Publish
 HealthCheck         own                          account      read_only     no    urgent read    no     always   none  none  exempt
 GetNodeStatistics   own                          account      read_only     no    size   read    no     always   none  none  GetQueueAttributes

@@ -79,15 +79,16 @@ async def test_restricted_user_needs_more_than_the_right_to_set_attributes_or_ta
         assert "SNS:SetTopicAttributes" in await shop.refusal(action, "sns", ResourceArn=SHOPS_TOPIC, **given)
 
 
-async def test_ended_subscription_is_counted_as_deleted_for_a_minute(accounts):
+async def test_ended_subscription_is_counted_as_deleted_for_a_while(accounts, monkeypatch):
+    monkeypatch.setattr("cqs.model.topic.DELETED_S", 1)
+
     async def count():
-        return (await accounts.call("alice", "GetTopicAttributes", TopicArn=TOPIC))["Attributes"][
-            "SubscriptionsDeleted"
-        ]
+        answer = await accounts.call("alice", "GetTopicAttributes", TopicArn=TOPIC)
+        return answer["Attributes"]["SubscriptionsDeleted"]
 
     for _ in range(2):
         assert await accounts.code("bob", "Unsubscribe", **accounts.own) == ""
 
     assert await count() == "1"
-    accounts.world.bench.clock.advance_ms(60_000)
+    accounts.world.bench.clock.advance_ms(1_000)
     assert await count() == "0"

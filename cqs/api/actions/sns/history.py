@@ -1,6 +1,8 @@
 """Serves DescribeHistory, PeekHistory and ReplayHistory. These are CQS's own actions, so they use SQS's protocol and
 errors. They raise ResourceNotFound, and the errors of `cqs.service.history.access`."""
 
+from msgspec.structs import replace
+
 from cqs.api.actions.extensions import parse_filter, parse_token
 from cqs.api.actions.message_attributes import to_wire
 from cqs.api.actions.move_tasks import read_rate
@@ -16,7 +18,7 @@ from cqs.shapes.extensions import MessageSelection
 
 async def describe_history(context: Context, request: shapes.DescribeHistoryRequest) -> shapes.DescribeHistoryResult:
     with word_as_sqs():
-        topic = (await find_topic(context, request.topic_arn)).topic
+        topic = (await find_topic(replace(context, action="GetTopicAttributes"), request.topic_arn)).topic
     size = await upkeep.read_size(context.engine, topic)
     return shapes.DescribeHistoryResult(
         retention_period=topic.history.retention_ms // 1_000 if topic.history else 0,
@@ -26,6 +28,7 @@ async def describe_history(context: Context, request: shapes.DescribeHistoryRequ
 
 
 async def peek_history(context: Context, request: shapes.PeekHistoryRequest) -> shapes.PeekHistoryResult:
+    context = replace(context, action="Subscribe")
     with word_as_sqs():
         topic = (await find_topic(context, request.topic_arn)).topic
     filters = {name: getattr(request, name, None) for name in MessageSelection.__struct_fields__}
