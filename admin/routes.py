@@ -15,6 +15,7 @@ from .actions import (
     drain_node,
     log_in,
     log_out,
+    manage_history,
     manage_keys,
     manage_redis,
     manage_tenants,
@@ -60,6 +61,7 @@ from .views import (
     send,
     settings,
     tenants,
+    topic_history,
     topics,
     users,
     workers,
@@ -110,6 +112,7 @@ LOGIN_BYTES_MAX = 20_000
 """The size limit of the login form, which anybody may send. It holds a user, a password, and a URL to continue to."""
 _QUEUE = "/q/{account}/{queue}"
 _TOPIC = "/t/{account}/{topic}"
+_HISTORY = _TOPIC + "/history"
 _USER = "/users/{user}"
 
 ROUTES: tuple[Page | Action, ...] = (
@@ -199,6 +202,18 @@ ROUTES: tuple[Page | Action, ...] = (
     Action(_TOPIC + "/ask", manage_topics.ask_again, "Subscribe"),
     Page(_TOPIC + "/kept", topics.show_kept, reads_messages=True),
     Action(_TOPIC + "/redrive", manage_topics.redrive, "RedriveSubscription"),
+    Page(_HISTORY, topic_history.search, "Subscribe", reads_messages=True),
+    Page(_HISTORY + "/messages/{message}", topic_history.show_message, "Subscribe", reads_messages=True),
+    Page(_HISTORY + "/messages/{message}/body", topic_history.download_body, "Subscribe", reads_messages=True),
+    Page(_HISTORY + "/settings", topic_history.show_settings, "SetTopicAttributes"),
+    Action(_HISTORY + "/settings", manage_history.keep, "SetTopicAttributes", topic_history.show_settings),
+    Page(_HISTORY + "/end", topic_history.confirm_end, "SetTopicAttributes"),
+    Action(_HISTORY + "/end", manage_history.end, "SetTopicAttributes"),
+    Page(_TOPIC + "/replay", topic_history.confirm_replay, "RedriveSubscription", reads_messages=True),
+    Action(
+        _TOPIC + "/replay", manage_history.replay, "ReplayHistory", topic_history.confirm_replay, "RedriveSubscription"
+    ),
+    Action(_TOPIC + "/resume", manage_topics.resume, "SetSubscriptionAttributes"),
     Page(_TOPIC + "/publish", topics.show_publish),
     Action(_TOPIC + "/publish", publish.act, "Publish", topics.show_publish, bytes_max=FORM_BYTES_MAX),
     Action(_TOPIC + "/match", publish.match, "Match", topics.show_publish, VIEW, FORM_BYTES_MAX, is_logged=False),

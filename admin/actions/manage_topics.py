@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from cqs.auth.topics import attach_subscriber, authorize, authorize_endpoint
 from cqs.errors import AccessDenied, NotFound
+from cqs.model.history import REPLAY_POLICY
 from cqs.model.identity import Mode
 from cqs.model.queue import QueueName, name_of_arn
 from cqs.model.topic import SQS, Subscription, Topic, TopicName, is_masked
@@ -13,6 +14,7 @@ from cqs.service import permissions
 from cqs.service.descriptions import name_subscription
 from cqs.service.queue_rules import FIFO_SUFFIX
 from cqs.service.topics import rules, subscriptions, topics
+from cqs.service.topics.envelope import format_time
 from cqs.service.webhooks import confirmation, passwords, urls
 from cqs.telemetry.changes.notes import Change
 from cqs.util.json_syntax import find_mistake
@@ -20,10 +22,11 @@ from cqs.util.json_syntax import find_mistake
 from ..context import ActionResult, RequestContext
 from ..forms.confirmed import read_confirmed
 from ..forms.edits import find_edits, read_shown
+from ..forms.history import read_period_ms
 from ..forms.parse import BadInput, Form
 from ..forms.problems import Problems, blame
 from ..forms.queue import may_own, to_arn
-from ..queries.topics import build_caller, build_recovery, count_undelivered, find_target, find_topic
+from ..queries.topics import build_caller, build_recovery, count_undelivered, find_target, find_topic, is_paused
 from ..render.formats import counted
 from ..views.redrive import describe_pauses
 from ..views.topics import write_fields
@@ -63,6 +66,8 @@ async def delete(context: RequestContext, form: Form) -> ActionResult:
     """Deletes the topic after the undo delay, if the user has typed its name. It uses the user's permissions at that
     time, and spares a new topic of the same name."""
     topic = (await find_topic(context, "DeleteTopic")).topic
+    if topic.history:
+        raise BadInput("The topic was not deleted, because it keeps a history. Switch the history off first.")
     form.check_typed(topic.name)
     path, pending_changes = context.links.to("/topics"), context.console.pending_changes
 
@@ -102,6 +107,8 @@ async def subscribe(context: RequestContext, form: Form) -> ActionResult:
     text = f"The {_name_kind(stored)} was subscribed."
     if stored.is_pending:
         text = "The webhook is pending until its receiver confirms."
+    if form.word("last"):
+        text += f" It {'then ' if stored.is_pending else ''}gets the messages of the last {form.word('last')} too."
     result = ActionResult(text, context.links.topic(topic), target=topic.arn)
     return warn(result, list(_list_warnings(context, topic, stored)))
 
@@ -134,6 +141,16 @@ async def set_filter(context: RequestContext, form: Form) -> ActionResult:
     await subscriptions.set_attributes(context.console.engine, topic, subscription.id, changes)
     text = f"The {what} was saved." if changes else "Nothing had changed."
     return ActionResult(text, context.links.topic(topic), target=topic.arn)
+
+
+async def resume(context: RequestContext, form: Form) -> ActionResult:
+    """Removes the ReplayPolicy whose ending point has paused the subscription `id`."""
+    topic, subscription = await _find_subscription(context, "SetSubscriptionAttributes")
+    _authorize_queues(context, topic, "SetSubscriptionAttributes", subscription)
+    if not is_paused(subscription):
+        raise BadInput("The subscription is not paused.")
+    await subscriptions.set_attributes(context.console.engine, topic, subscription.id, {REPLAY_POLICY: "{}"})
+    return ActionResult("The subscriber gets new messages again.", context.links.topic(topic), target=topic.arn)
 
 
 async def unsubscribe(context: RequestContext, form: Form) -> ActionResult:
@@ -187,8 +204,19 @@ async def _draft(context: RequestContext, form: Form, topic: Topic) -> Subscript
                 attributes["RedrivePolicy"] = json.dumps({"deadLetterTargetArn": _build_arn(context, topic, name)})
         if form.word("FilterPolicyScope") == "MessageBody" and not form.word("FilterPolicy"):
             problems.add("FilterPolicy", "Enter the filter that is to apply to the body, or choose the attributes.")
+        if form.word("last"):
+            with problems.check("last"):
+                attributes[REPLAY_POLICY] = _write_replay_policy(context, topic, form)
         _check_attributes(form, problems, topic, blank, attributes)
     return rules.change_subscription(topic, blank, attributes)
+
+
+def _write_replay_policy(context: RequestContext, topic: Topic, form: Form) -> str:
+    """Returns the ReplayPolicy that gives a new subscriber the time in the field `last`."""
+    if topic.history is None:
+        raise BadInput("The topic keeps no history, so it has no earlier messages to give.")
+    since_ms = max(0, context.now_ms - read_period_ms(form, "last"))
+    return json.dumps({"PointType": "Timestamp", "StartingPoint": format_time(since_ms)})
 
 
 async def _authorize_subscriber(context: RequestContext, topic: Topic, protocol: str, endpoint: str) -> None:

@@ -80,15 +80,15 @@ async def act(context: RequestContext, form: Form) -> ActionResult | web.StreamR
 
 
 @contextmanager
-def explain_running(what: str) -> Iterator[None]:
-    """Turns the refusal of a second redrive of `what` into BadInput."""
+def explain_running(what: str, kind: str = "redrive") -> Iterator[None]:
+    """Turns the refusal of a second redrive or replay of `what` into BadInput."""
     try:
         yield
     except InvalidParameterValue as error:
         if error.text != RUNNING_ALREADY:
             raise
         raise BadInput(
-            f"A redrive of {what} is already running, so no other was started. Wait for it to end, or stop it."
+            f"A {kind} of {what} is already running, so no other was started. Wait for it to end, or stop it."
         ) from error
 
 

@@ -19,8 +19,9 @@ async def task(context: RequestContext, form: Form) -> ActionResult:
     if found.scope and found.source.account == KEPT_ACCOUNT:
         for subscriber in await find_subscribers(engine, found.scope.subscription_arns):
             await build_recovery(context, *subscriber).authorize_redrive()
-    else:
+    elif found.replay is None:  # The subscriber's account, which alone sees a replay, may always stop it.
         context.queue_named(found.source, "CancelMessageMoveTask")
     moved = await move_tasks.cancel(engine, handle)
     path = context.links.to("/moves/task", handle=handle)
-    return ActionResult(f"Stopping. {counted(moved, 'message was', 'messages were')} moved so far.", path)
+    verb = "replayed" if found.replay else "moved"
+    return ActionResult(f"Stopping. {counted(moved, 'message was', 'messages were')} {verb} so far.", path)

@@ -7,6 +7,7 @@ internal queue to be sent again.
 
 from collections.abc import Sequence
 from contextlib import suppress
+from functools import partial
 from heapq import nsmallest
 from itertools import islice
 from typing import NamedTuple
@@ -20,6 +21,7 @@ from cqs.model.identity import Caller, Mode
 from cqs.model.queue import Queue, QueueName, name_of_arn
 from cqs.model.topic import Subscription, Topic, TopicName
 from cqs.service import counts
+from cqs.service.history import upkeep
 from cqs.service.topics import kept, problems, topics
 from cqs.service.topics.recovery import Recovery
 from cqs.service.topics.registry import CompiledTopic
@@ -112,12 +114,24 @@ def find_target(context: RequestContext, topic: Topic, arn: str) -> Target:
 
 
 def find_subscriber(context: RequestContext, topic: Topic, subscription: Subscription) -> Target:
-    """Describes the subscription's endpoint and any problem with it, for a viewer with the permissions READING."""
+    """Describes the subscription's endpoint and any problem with it, for a viewer with the permissions READING. A
+    pause is no such problem."""
     if subscription.is_queue:
         return find_target(context, topic, subscription.endpoint)
     mode, registry = Mode(context.console.about.mode), context.console.engine.registry
     problem = problems.find_problem(mode, topic, subscription, registry.get, context.now_ms)
-    return Target(subscription.endpoint, problem=problem)
+    return Target(subscription.endpoint, problem="" if problem == problems.PAUSED else problem)
+
+
+def is_paused(subscription: Subscription) -> bool:
+    """Returns whether the subscription's replay has ended at an ending point, so that it gets no new messages."""
+    return subscription.replay is not None and not (subscription.replay.is_active or subscription.is_receiving)
+
+
+async def read_history_size(context: RequestContext, topic: Topic) -> upkeep.Size:
+    """Returns the size of the topic's history. A refresh may get a cached one. Raises StoreUnavailable."""
+    read = partial(upkeep.read_size, context.console.engine, topic)
+    return await context.console.result_cache.get(("history size", topic.uid), read, is_fresh=not context.is_refresh)
 
 
 def build_recovery(context: RequestContext, topic: Topic, subscription: Subscription) -> Recovery:

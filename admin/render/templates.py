@@ -16,6 +16,7 @@ from jinja2.bccache import Bucket
 
 from cqs.model.envelopes import read_envelope, unwrap
 from cqs.model.options.tag_names import describe_unused_tags
+from cqs.service.history.replays import describe_status
 from cqs.telemetry.audit.statement import name_kind
 from cqs.telemetry.audit.timeline import format_found, format_period
 
@@ -75,7 +76,9 @@ class Templates:
         self._environment.globals.update(preview=preview, read_envelope=read_envelope, unwrap=unwrap)
         self._environment.globals.update(sparkline=sparkline, refusal=get_refusal)
         self._environment.globals.update(format_period=format_period, format_found=format_found, name_kind=name_kind)
-        self._environment.globals["describe_unused_tags"] = describe_unused_tags
+        self._environment.globals.update(
+            describe_unused_tags=describe_unused_tags, describe_replay_status=describe_status
+        )
         for name in ("icons", "ui", "events", "pool_parts", "topic_parts"):
             self._environment.globals[name] = self._environment.get_template(f"{name}.html").make_module()
 

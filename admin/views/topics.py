@@ -18,6 +18,7 @@ from ..forms.confirmed import write_confirmed
 from ..forms.edits import keep_shown, write_shown
 from ..forms.message import KINDS, typed_attributes
 from ..forms.parse import Form
+from ..queries.moves import find_latest_replay
 from ..queries.topics import (
     READING,
     build_recovery,
@@ -27,6 +28,8 @@ from ..queries.topics import (
     find_subscriber,
     find_target,
     find_topic,
+    is_paused,
+    read_history_size,
 )
 from ..render.paging import paged
 from ..responses import redirect
@@ -76,7 +79,8 @@ async def show(context: RequestContext, form: Form = _EMPTY, error: CqsError | N
     stats = engine.metrics.topics.get(topic.key)
     kept = {one.id: await count_kept(context, topic, one) for one in rows}
     waiting = {one.id: await count_waiting(context, topic, one) for one in rows if one.is_webhook}
-    values = {"kept": kept, "waiting": waiting, "subscriber": mask_password(form.text("queue"))}
+    values: dict[str, object] = {"kept": kept, "waiting": waiting, "subscriber": mask_password(form.text("queue"))}
+    values["history_size"] = await read_history_size(context, topic)
     return _page(context, "topic.html", form, error, topic, rows=rows, pages=pages, stats=stats, names=names, **values)
 
 
@@ -90,7 +94,8 @@ async def show_subscription(
     hidden = keep_shown(form) if error else write_shown(now)
     form = form if error else Form(list(now.items()))
     values = {"subscription": subscription, "hidden": hidden, "policy": policy.find_effective(topic, subscription)}
-    return _page(context, "subscription.html", form, error, topic, **values)
+    replay = await find_latest_replay(context, topic, subscription) if subscription and topic.history else None
+    return _page(context, "subscription.html", form, error, topic, replay=replay, **values)
 
 
 async def confirm_unsubscribe(
@@ -165,6 +170,6 @@ def _page(
     **values: object,
 ) -> web.StreamResponse:
     if topic is not None:
-        values |= {"topic": topic, "find_target": partial(find_target, context, topic)}
+        values |= {"topic": topic, "is_paused": is_paused, "find_target": partial(find_target, context, topic)}
         values["find_subscriber"] = partial(find_subscriber, context, topic)
     return context.page(template, status=422 if error else 200, form=form, error=str(error or ""), **values)

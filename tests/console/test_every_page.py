@@ -18,7 +18,7 @@ from cqs.service.topics import topics
 from tests.console.desk import Desk, make_desk
 from tests.console.hostile import PLAIN_TEXTS, TEXTS, let_through
 from tests.console.pages import concrete
-from tests.console.topic_helpers import make_topic
+from tests.console.topic_helpers import EVENTS, make_topic
 from tests.support.engine import ACCOUNT
 
 PATHS = sorted({route.path for route in ROUTES if isinstance(route, Page)})
@@ -38,7 +38,7 @@ async def world(tmp_path: Path) -> AsyncIterator[Desk]:
     await tags.tag(bench.engine, orders, {text[:100]: text for text in PLAIN_TEXTS})
     hostile = {"FilterPolicy": json.dumps({"text": PLAIN_TEXTS})}
     topic = await make_topic(bench.engine, "events", {"orders": hostile}, DisplayName=TEXTS[1])
-    await topics.tag(bench.engine, topic, {text[:100]: text for text in PLAIN_TEXTS})
+    await topics.tag(bench.engine, topic, {text[:100]: text for text in PLAIN_TEXTS} | {"cqs:history": "7d"})
     await bench.create("ledger.fifo", is_content_dedup=True)
     await _send_all(desk, orders)
     await bench.receive(orders, 10, visibility_ms=0)
@@ -50,6 +50,7 @@ async def world(tmp_path: Path) -> AsyncIterator[Desk]:
         desk.bench.clock.advance_ms(3_600_000)
     await desk.log_in("alice")
     await _send_all(desk, orders)
+    await desk.post(f"{EVENTS}/publish", body=PLAIN_TEXTS[0])
     yield desk
     await desk.client.close()
 
@@ -62,6 +63,12 @@ async def _send_all(desk: Desk, queue: Queue) -> None:
         await send_batch(desk.bench.engine, queue, [draft], text)
 
 
+async def _list_paths(desk: Desk) -> list[str]:
+    lists = [await desk.get(path) for path in (f"/q/{ACCOUNT}/orders/messages", f"{EVENTS}/history")]
+    queued, published = (one.text.partition('id="m-')[2][:36] for one in lists)
+    return [concrete(path, published if "{topic}" in path else queued) for path in PATHS]
+
+
 def test_the_reader_of_pages_sees_what_runs() -> None:
     for text in ("<script>a</script>", "<img src=x>", "<b onclick=a>", "<p style=a>", "<a hx-get='//evil'>", "<base>"):
         assert let_through(text), text
@@ -69,12 +76,10 @@ def test_the_reader_of_pages_sees_what_runs() -> None:
 
 
 async def test_every_page_shows_hostile_texts_as_texts(world: Desk) -> None:
-    found = await world.get(f"/q/{ACCOUNT}/orders/messages")
-    message_id = found.text.partition('id="m-')[2][:36]
-    for path in PATHS:
+    for path in await _list_paths(world):
         for query in ("", "?view=text", f"?q={'%22%3E%3Csvg%20onload=alert(1)%3E'}&text=%3Cscript%3E&kind=rates"):
             for refresh in ("", "true"):
-                page = await world.get(concrete(path, message_id) + query, HX_Request=refresh)
+                page = await world.get(path + query, HX_Request=refresh)
                 if page.headers.get("Content-Disposition", "").startswith("attachment"):
                     continue
                 assert page.status in (200, 400, 404), f"{path}{query}: {page.status} {page.words[:300]}"
@@ -84,10 +89,8 @@ async def test_every_page_shows_hostile_texts_as_texts(world: Desk) -> None:
 
 async def test_pages_that_must_be_there_are(world: Desk) -> None:
     missing = []
-    found = await world.get(f"/q/{ACCOUNT}/orders/messages")
-    message_id = found.text.partition('id="m-')[2][:36]
-    for path in PATHS:
-        page = await world.get(concrete(path, message_id) + "?kind=rates")
+    for path in await _list_paths(world):
+        page = await world.get(path + "?kind=rates")
         if page.status != 200 and path != "/moves/task":
             missing.append(f"{path}: {page.status} {page.words[-200:]}")
 
