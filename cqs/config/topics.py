@@ -14,11 +14,13 @@ Only the form is checked here. The service checks attributes and filters (`cqs.s
 import json
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from datetime import date
 
 from cqs.config import queues
 from cqs.config.tables import Key, Table, check_distinct, read_tables
 from cqs.errors import ConfigError
+from cqs.model.history import ARCHIVE_POLICY, REPLAY_POLICY
 from cqs.model.identity import ACCOUNT_ID
 from cqs.model.limits import QUEUE_NAME, TOPIC_NAME
 from cqs.model.topic import mask_password, redact_url
@@ -54,6 +56,11 @@ SUBSCRIPTION_KEYS = {
     ),
     "delivery_policy": Key(
         "", "DeliveryPolicy of a webhook. An empty value removes the policy.", "a table, or JSON in quotes"
+    ),
+    "replay_policy": Key(
+        "",
+        "ReplayPolicy, for a topic with a history. It is replayed once, not at each start. An empty value removes it.",
+        "a table, or JSON in quotes",
     ),
     "optional": Key(
         "false", "If true, the server starts with a warning even if it refuses this subscription.", "true or false"
@@ -109,6 +116,10 @@ def _read_topic(table: Table, default_account: str, setting_names: frozenset[str
         entries, "topic.subscription", SUBSCRIPTION_KEYS, QUEUE_NAME, table.origin, setting_names, table, _name_webhook
     )
     check_distinct(tables, [mask_password(str(one.values.get("url", one.label))) for one in tables])
+    given = table.values.get("attributes")
+    if isinstance(given, dict) and isinstance(given.get(ARCHIVE_POLICY), dict):
+        policy = json.dumps(given[ARCHIVE_POLICY], default=str)
+        table = replace(table, values={**table.values, "attributes": given | {ARCHIVE_POLICY: policy}})
     return DeclaredTopic(
         table.read_text("name", TOPIC_NAME),
         table.origin,
@@ -142,6 +153,8 @@ def _read_subscription(table: Table) -> DeclaredSubscription:
             raise ConfigError(f"{table.label}: delivery_policy ({table.origin}) needs url")
         policy = _read_document(table, "delivery_policy", "DeliveryPolicy")
         attributes["DeliveryPolicy"] = "" if policy == "{}" else policy
+    if "replay_policy" in table.values:
+        attributes[REPLAY_POLICY] = _read_document(table, "replay_policy", REPLAY_POLICY)
     dead_letter = table.read_text("dead_letter", QUEUE_NAME) if "dead_letter" in table.values else None
     queue = table.read_text("queue", QUEUE_NAME)
     return DeclaredSubscription(queue, attributes, dead_letter, url, _read_switch(table, "optional"))
@@ -170,6 +183,8 @@ def _read_document(table: Table, key: str, attribute: str) -> str:
     policy = table.values[key]
     if not isinstance(policy, str | dict):
         raise table.refuse(key)
+    if isinstance(policy, dict) and attribute == REPLAY_POLICY:
+        policy = {name: value.isoformat() if isinstance(value, date) else value for name, value in policy.items()}
     if isinstance(policy, str):
         table.check_policies({attribute: policy})
     try:

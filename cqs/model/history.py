@@ -8,6 +8,7 @@ from enum import StrEnum
 import msgspec
 
 ARCHIVE_POLICY, REPLAY_POLICY, HISTORY_TAG = "ArchivePolicy", "ReplayPolicy", "cqs:history"
+BEGINNING, REPLAY_STATUS = "BeginningArchiveTime", "ReplayStatus"
 DAY_MS = 86_400_000
 RETENTION_DAYS_MAX = 365
 

@@ -20,7 +20,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from cqs.cache.interface import Entry
+from cqs.cache.interface import Entry, State
 from cqs.cluster.membership import SKEW_MS_MAX
 from cqs.coherence.entries import to_entry
 from cqs.errors import CacheUnavailable, StoreUnavailable
@@ -163,6 +163,8 @@ class Listing:
         if not messages:
             return []
         engine, addresses = self.engine, [one.address for one in messages]
+        if shard.is_history:
+            return [Peeked(message, State.READY, 0, 0, 0, 0) for message in messages]
         leases, now_ms = await engine.store.leases(shard, addresses), engine.clock.now_ms()
         entries = [to_entry(shard, Stored.from_message(*pair), now_ms) for pair in zip(messages, leases, strict=True)]
         with suppress(CacheUnavailable):

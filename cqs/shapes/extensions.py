@@ -154,7 +154,8 @@ class ChangeMessagesResult(Output, frozen=True, kw_only=True, gc=False):
 
 
 class ImportEntry(Shape, frozen=True, kw_only=True, gc=False, omit_defaults=True):
-    """Holds a message with its past. `visible_at` is when its delay ends; 0 means that it has none."""
+    """Holds a message with its past. `visible_at` is when its delay ends; 0 means that it has none. Only an entry of a
+    topic's history has the last two members."""
 
     message_body: str
     message_attributes: dict[str, MessageAttributeValue] = {}
@@ -168,6 +169,8 @@ class ImportEntry(Shape, frozen=True, kw_only=True, gc=False, omit_defaults=True
     expired: bool = False
     arrived_at: Time = 0
     encrypted: bool = False
+    published_id: str = ""
+    published_sequence: Annotated[str, msgspec.Meta(pattern=r"\A[0-9]{0,20}\Z")] = ""
 
 
 class ImportMessagesRequest(Shape, frozen=True, kw_only=True, gc=False):

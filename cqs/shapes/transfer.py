@@ -1,5 +1,5 @@
 """Input and output of the extension actions behind `cqs export` and `cqs import` (docs/reference/extensions.md). Each
-request names either a queue, or a subscription for the copies that it has not delivered."""
+request names a queue, a subscription for the copies that it has not delivered, or a topic for its history."""
 
 from typing import Annotated
 
@@ -21,6 +21,7 @@ class ExportMessagesRequest(Shape, frozen=True, kw_only=True, gc=False):
 
     queue_url: str | None = None
     subscription_arn: str | None = None
+    topic_arn: str | None = None
     tenant: str | None = None
     local_only: bool = False
     next_token: str | None = None
@@ -42,6 +43,8 @@ class ContinueImportRequest(Shape, frozen=True, kw_only=True, gc=False):
 
     queue_url: str | None = None
     subscription_arn: str | None = None
+    topic_arn: str | None = None
+    beginning_archive_time: Annotated[int, msgspec.Meta(ge=0, lt=1 << 42)] | None = None
     import_id: _Text
     old_checkpoint: _Checkpoint = ""
     new_checkpoint: _Checkpoint = ""

@@ -208,6 +208,8 @@ LEASE_SOON_MS = 15
 LATE_MS_MAX = 30_000
 """A message is late if it is stored more than this long after the time in its address."""
 READ_AT_ONCE = 16
+ADDRESS_TAKEN = "is in use by another message"
+"""What SQLite's OutcomeUnknown says of an appended message whose key another row has. It stores the other messages."""
 
 
 class MoveStatus(StrEnum):

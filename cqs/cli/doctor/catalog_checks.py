@@ -9,6 +9,7 @@ from cqs.auth.policy.parser import read_stored
 from cqs.auth.topics import MISSING, SERVICE, find_problem, may_call
 from cqs.config import Config, Loaded
 from cqs.errors import AccessDenied
+from cqs.model.history import Stage
 from cqs.model.identity import Mode
 from cqs.model.options.pause_end import describe_pause
 from cqs.model.options.tag_names import describe_unused_tags
@@ -119,6 +120,19 @@ def check_subscriptions(stored: Catalogued, mode: Mode, now_ms: int) -> Iterator
                     yield warning(
                         f"topic {topic.arn}", f"{named[arn]} {problem}", f"{to_do}; then run `cqs topic redrive`"
                     )
+
+
+def check_replays(stored: Catalogued) -> Iterator[Finding]:
+    """Yields a warning for each subscription whose replay has failed, or has ended and left it paused."""
+    for topic in stored.topics:
+        for one in topic.subscriptions:
+            if one.replay and one.replay.stage is Stage.FAILED:
+                effect = "it may lack older messages" if one.replay.joined_ms else "it gets no messages"
+                text = f"the replay to {one.label} has not finished, so {effect}"
+                yield warning(f"topic {topic.arn}", text, "set its ReplayPolicy again, or to {}")
+            elif one.replay and not (one.replay.is_active or one.replay.joined_ms):
+                text = f"{one.label} gets no new messages, since its ReplayPolicy has an EndingPoint"
+                yield warning(f"topic {topic.arn}", text, "set a ReplayPolicy that starts there and has no EndingPoint")
 
 
 def check_webhooks(stored: Catalogued, mode: Mode, hosts: AllowedHosts, now_ms: int) -> Iterator[Finding]:

@@ -9,6 +9,7 @@ from cqs.cli.doctor.catalog_checks import (
     check_pauses,
     check_policies,
     check_queues,
+    check_replays,
     check_subscriptions,
     check_webhooks,
 )
@@ -58,6 +59,7 @@ async def examine(loaded: Loaded[Config], clock: Clock) -> list[Finding]:
         findings += check_keys(loaded, stored.identities)
         findings += check_encryption(keep_encrypting(loaded, stored.identities), stored.queues)
         findings += check_policies(stored, Mode(config.security.auth), config.behaviour.account)
+        findings += check_replays(stored)
         findings += check_subscriptions(stored, Mode(config.security.auth), clock.now_ms())
         with suppress(ConfigError):  # `check_start` has reported it.
             findings += check_webhooks(stored, Mode(config.security.auth), build_webhook_hosts(config), clock.now_ms())

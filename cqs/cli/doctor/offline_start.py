@@ -46,7 +46,7 @@ async def try_start(loaded: Loaded[Config], clock: Clock) -> list[str]:
     identities.check_data_keys(config, users)
     await declared_users.apply(config, identities.copy_accounts(config, users, clock))
     if stored is not None:
-        return await try_declared(loaded, stored.queues, clock)
+        return await try_declared(loaded, stored.queues, clock, stored.topics)
     assumed = _assume_queues(loaded)
     warnings = [f"queue {one.name} is not declared, so it must exist; `cqs doctor` checks that" for one in assumed]
     return warnings + await try_declared(loaded, assumed, clock)

@@ -2,13 +2,17 @@
 runs the server's own start in memory, on a copy of the stored queues and users."""
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import replace
 from typing import Any
 
 from cqs.cli.doctor.running_server import ask_readiness
 from cqs.config import Config, Loaded
+from cqs.config.topics import DeclaredTopic
 from cqs.errors import CannotStart, ConfigError, CqsError
+from cqs.model.history import ARCHIVE_POLICY, HISTORY_TAG, REPLAY_POLICY
 from cqs.model.identity import Identities
 from cqs.model.queue import Queue
+from cqs.model.topic import Topic
 from cqs.node import bootstrap
 from cqs.server.runtime import backends, declared_queues, declared_topics, declared_users, identities, sockets, wiring
 from cqs.server.runtime.supervisor import check_workers
@@ -38,7 +42,7 @@ async def check_start(loaded: Loaded[Config], stored: Catalogued | None, clock: 
     if config.notifications.webhook_ca:
         found.append(_run_check(lambda: wiring.build_webhook_client(config)))
     if stored is not None:
-        found += await _check_declared(loaded, stored.queues, clock)
+        found += await _check_declared(loaded, stored, clock)
     return [one for one in found if one is not None]
 
 
@@ -136,23 +140,38 @@ async def try_tracing(config: Config) -> None:
         await tracing.close()
 
 
-async def _check_declared(loaded: Loaded[Config], stored: Sequence[Queue], clock: Clock) -> list[Finding]:
+async def _check_declared(loaded: Loaded[Config], stored: Catalogued, clock: Clock) -> list[Finding]:
     try:
-        ignored = await try_declared(loaded, stored, clock)
+        ignored = await try_declared(loaded, stored.queues, clock, stored.topics)
     except CqsError as refused:
         return [_to_finding(refused)]
     return [warning("settings", text, "check that this is what you want") for text in ignored]
 
 
-async def try_declared(loaded: Loaded[Config], stored: Sequence[Queue], clock: Clock) -> list[str]:
-    """Creates or updates the declared queues and topics in memory, and returns the warnings. Raises ConfigError."""
+def _assume_history(wanted: DeclaredTopic, topics: Sequence[Topic] | None) -> DeclaredTopic:
+    """Returns the declared topic with a history, if the file says nothing of that and a client may have given it one.
+    Its ReplayPolicy is then no error."""
+    same = (one for one in topics or () if (one.account, one.name) == (wanted.account, wanted.name))
+    may_have = topics is None or any(one.history or any(sub.replay for sub in one.subscriptions) for one in same)
+    if not may_have or not any(REPLAY_POLICY in one.attributes for one in wanted.subscriptions):
+        return wanted
+    if wanted.name.endswith(".fifo"):
+        return replace(wanted, attributes={ARCHIVE_POLICY: '{"MessageRetentionPeriod": 1}', **wanted.attributes})
+    return replace(wanted, tags={HISTORY_TAG: "1d", **wanted.tags})
+
+
+async def try_declared(
+    loaded: Loaded[Config], stored: Sequence[Queue], clock: Clock, topics: Sequence[Topic] | None = None
+) -> list[str]:
+    """Creates or updates the declared queues and topics in memory, and returns the warnings. `topics` are the stored
+    ones, if those are known. Raises ConfigError."""
     engine = await wiring.build_empty_engine(loaded.config, clock)
     for queue in stored:
         await engine.store.create(queue)
     await bootstrap.start(engine)
     home = loaded.config.behaviour.account
     refused = await declared_queues.declare(engine, loaded.queues, home, loaded.topics)
-    ignored = await declared_topics.declare(engine, loaded.topics, home, refused)
+    ignored = await declared_topics.declare(engine, [_assume_history(one, topics) for one in loaded.topics], home, refused)
     dormant = await declared_queues.settle_tags(engine, loaded)
     ignored += [f"at the next start: {text}" for text in dormant]
     known = {queue.key for queue, _ in list_early_expiries(stored)}  # `check_queues` reports these.

@@ -58,7 +58,7 @@ class Stored(NamedTuple):
 
 
 class Destination:
-    """Keeps one checkpoint in the queue or subscription whose QueueUrl or SubscriptionArn is in `members`. `source`
+    """Keeps one checkpoint in the queue, subscription or topic that `members` names. `source`
     names where the messages come from. The constructor and the methods raise CqsError."""
 
     def __init__(self, client: Client, members: Mapping[str, Any], source: str, warn: Notify) -> None:

@@ -5,9 +5,11 @@
                                                                        also has "Tenants":{NAME:{"Weight":…},…}; with
                                                                        an untagged "Pause", the version is 5
     {"Type":"Topic",…as a queue…,"Subscriptions":[{"Endpoint":…,"Attributes":{…}}]}   also before the first message;
-                                                                       "Protocol" too, unless it is sqs
+                                                                       "Protocol" too, unless it is sqs; with a history
+                                                                       or a ReplayPolicy, the version is 6
     {"Type":"Message","Queue":…,"Message":{…}}                         as ExportMessages shows it
     {"Type":"Copy","Topic":…,"Endpoint":…,"Message":{…}}               one that a subscription has not delivered
+    {"Type":"Entry","Topic":…,"Message":{…}}                           one of a topic's history
     {"Type":"End","Queues":2,"Messages":5,"Topics":1,"Copies":1}       missing if the export was interrupted; its
                                                                        "Digest" covers the messages and their order,
                                                                        and its "Checksum" all lines before it
@@ -27,6 +29,7 @@ from msgspec import UNSET, UnsetType
 from cqs.cli.transfer.pool_calls import OwnLimits
 from cqs.client.pauses import find_end_ms, list_tagged_pauses
 from cqs.errors import CqsError
+from cqs.model.history import BEGINNING, REPLAY_POLICY
 from cqs.model.topic import SQS
 from cqs.shapes.extensions import PeekedMessage
 from cqs.shapes.pause import QueuePause
@@ -35,6 +38,7 @@ from cqs.util.nesting import describe_error
 from cqs.util.plural import counted
 
 VERSION, VERSION_WITH_TOPICS, VERSION_WITH_PROTOCOLS, VERSION_WITH_COPIES, VERSION_WITH_PAUSES = 1, 2, 3, 4, 5
+VERSION_WITH_HISTORIES = 6
 
 
 class BadLine(CqsError):
@@ -102,13 +106,18 @@ class SubscriptionEntry(msgspec.Struct, frozen=True, rename="pascal"):
 
 class TopicLine(_Line, frozen=True, tag="Topic"):
     """Defines one topic of an export, with its subscriptions. `attributes`, also a subscription's, are those that can
-    be set."""
+    be set, and BeginningArchiveTime and ReplayStatus. `has_entries` means that the export holds its history."""
 
     name: str
     arn: str
     attributes: dict[str, str] = {}
     tags: dict[str, str] = {}
     subscriptions: list[SubscriptionEntry] = []
+    has_entries: bool | UnsetType = UNSET
+
+    @property
+    def settable(self) -> dict[str, str]:
+        return {name: text for name, text in self.attributes.items() if name != BEGINNING}
 
 
 class MessageLine(_Line, frozen=True, tag="Message"):
@@ -127,6 +136,13 @@ class CopyLine(_Line, frozen=True, tag="Copy"):
     message: PeekedMessage
 
 
+class EntryLine(_Line, frozen=True, tag="Entry"):
+    """Holds one published message of a topic's history."""
+
+    topic: str
+    message: PeekedMessage
+
+
 class End(_Line, frozen=True, tag="End", omit_defaults=True):
     """Ends an export, with the counts and checksums that show whether it is whole."""
 
@@ -134,13 +150,15 @@ class End(_Line, frozen=True, tag="End", omit_defaults=True):
     messages: int
     topics: int = 0
     copies: int = 0
+    entries: int = 0
     digest: str = ""
     checksum: str = ""
 
     def describe(self) -> str:
         topics = f", {counted(self.topics, 'topic')}" if self.topics else ""
         copies = f", {counted(self.copies, 'undelivered copy', 'undelivered copies')}" if self.copies else ""
-        return f"{counted(self.queues, 'queue')}{topics}{copies} and {counted(self.messages, 'message')}"
+        entries = f", {counted(self.entries, 'history entry', 'history entries')}" if self.entries else ""
+        return f"{counted(self.queues, 'queue')}{topics}{copies}{entries} and {counted(self.messages, 'message')}"
 
     def to_counts(self) -> dict[str, int]:
         return {
@@ -150,7 +168,8 @@ class End(_Line, frozen=True, tag="End", omit_defaults=True):
         }
 
 
-Line = Header | QueueLine | TopicLine | MessageLine | CopyLine | End
+ContentLine = MessageLine | CopyLine | EntryLine
+Line = Header | QueueLine | TopicLine | ContentLine | End
 _decode = msgspec.json.Decoder(Line).decode
 _encode_compact = json.JSONEncoder(separators=(",", ":"), check_circular=False).encode
 _encode_canonical = json.JSONEncoder(sort_keys=True, check_circular=False).encode
@@ -158,6 +177,10 @@ _encode_canonical = json.JSONEncoder(sort_keys=True, check_circular=False).encod
 
 def choose_version(topics: Sequence[TopicLine], *, has_copies: bool, has_pauses: bool) -> int:
     """Returns the oldest version of the format that can hold these topics, copies and untagged pauses."""
+    if any(BEGINNING in one.attributes for one in topics) or any(
+        REPLAY_POLICY in one.attributes for topic in topics for one in topic.subscriptions
+    ):
+        return VERSION_WITH_HISTORIES
     if has_pauses:
         return VERSION_WITH_PAUSES
     if has_copies:
@@ -213,14 +236,14 @@ def decode_lines(texts: Iterable[str], on_change: Callable[[], None] | None = No
 def _find_fault(previous: Line | None, line: Line) -> str:
     match previous, line:
         case None, Header(version=version):
-            if not VERSION <= version <= VERSION_WITH_PAUSES:
-                return f"the format has version {version}, and this cqs reads {VERSION} to {VERSION_WITH_PAUSES}"
+            if not VERSION <= version <= VERSION_WITH_HISTORIES:
+                return f"the format has version {version}, and this cqs reads {VERSION} to {VERSION_WITH_HISTORIES}"
         case None, _:
             return "not the start of an export"
         case (End(), _) | (_, Header()):
             return "a file holds one export, and this line is not part of it"
-        case MessageLine() | CopyLine(), QueueLine():
+        case MessageLine() | CopyLine() | EntryLine(), QueueLine():
             return "queues must come before messages"
-        case MessageLine() | CopyLine(), TopicLine():
+        case MessageLine() | CopyLine() | EntryLine(), TopicLine():
             return "topics must come before messages"
     return ""

@@ -1,6 +1,7 @@
 """Reads the queues, topics and messages of a server, and writes them as an export. It changes nothing there.
 
-An export also has the undelivered copies: the published messages that the server still holds for a subscription.
+An export also has the histories of topics, and the undelivered copies: the published messages that the server still
+holds for a subscription.
 """
 
 import json
@@ -18,8 +19,10 @@ from msgspec.structs import replace
 from cqs.cli.transfer import Notify
 from cqs.cli.transfer.copying import to_exported
 from cqs.cli.transfer.export_format import (
+    ContentLine,
     CopyLine,
     End,
+    EntryLine,
     Header,
     Line,
     MessageLine,
@@ -36,6 +39,7 @@ from cqs.cli.transfer.topic_calls import Listed, describe_topic, is_without_topi
 from cqs.client import CallFailed, Client
 from cqs.client.pauses import ask_for_pauses, list_told_pauses
 from cqs.errors import CqsError
+from cqs.model.history import BEGINNING
 from cqs.model.options.table import ARCHIVE
 from cqs.model.topic import EMAIL_PROTOCOLS, WEBHOOK_PROTOCOLS, is_masked, redact_url
 from cqs.util.plural import counted
@@ -77,6 +81,7 @@ class Exporter:
         described = _describe_all(client, [client.queue_url(queue) for queue in queues] or self._list_queues())
         topics = [] if queues else _describe_topics(client, self.warn, has_passwords=has_passwords)
         with _explaining_other_servers():
+            topics = [self._plan_history(one) if has_messages else one for one in topics]
             undelivered = {
                 one.arn: (topic.name, one.endpoint)
                 for topic in (topics if has_messages else ())
@@ -110,7 +115,7 @@ class Exporter:
                 counts[type(line)] += 1
                 digest.update(identify(line.message))
                 show(f"exporting: {counted(counts.total(), 'message')}")
-        end = End(len(plan.queues), counts[MessageLine], len(plan.topics), counts[CopyLine])
+        end = End(len(plan.queues), counts[MessageLine], len(plan.topics), counts[CopyLine], counts[EntryLine])
         file.write(
             encode_line(replace(end, digest=digest.hexdigest() if counts else "", checksum=checksum.hexdigest()))
         )
@@ -132,9 +137,9 @@ class Exporter:
             self._build_lister("the list of queues").lack(str(error).removesuffix("."))
         return self.client.list_queues()
 
-    def _list_messages(self, plan: ExportPlan) -> Iterator[MessageLine | CopyLine]:
-        """Yields the messages of all queues, and then the undelivered copies. Dead-letter queues and archives come
-        after their sources, so a message that moves there meanwhile is in one of them."""
+    def _list_messages(self, plan: ExportPlan) -> Iterator[ContentLine]:
+        """Yields the messages of all queues, the undelivered copies and the histories. Dead-letter queues and archives
+        come after their sources, so a message that moves there meanwhile is in one of them."""
         attributes = (queue.attributes.get("RedrivePolicy", "{}") for queue in plan.queues.values())
         dead = {json.loads(policy).get("deadLetterTargetArn") for policy in attributes}
         archives = {ARCHIVE.find(queue.tags) for queue in plan.queues.values()}
@@ -146,6 +151,22 @@ class Exporter:
                 SubscriptionArn=arn
             ):
                 yield CopyLine(topic, endpoint, message)
+        for line in (one for one in plan.topics if one.has_entries):
+            for message in self._build_lister(f"topic {line.name}").list_stored(TopicArn=line.arn):
+                yield EntryLine(line.name, message)
+
+    def _plan_history(self, topic: TopicLine) -> TopicLine:
+        """Returns the topic with `has_entries`, if it has a history that the caller may read."""
+        if BEGINNING not in topic.attributes:
+            return topic
+        try:
+            self.client.call("ExportMessages", TopicArn=topic.arn, LocalOnly=self.may_lack)
+        except CallFailed as error:
+            if error.status != HTTPStatus.FORBIDDEN:
+                raise
+            self._build_lister(f"topic {topic.name}").lack(f"its history is left out: {str(error).removesuffix('.')}")
+            return topic
+        return replace(topic, has_entries=True)
 
     def _has_copies(self, topic: TopicLine, subscription: Listed) -> bool:
         where = f"topic {topic.name}, {redact_url(subscription.endpoint)}"

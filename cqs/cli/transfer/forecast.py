@@ -14,6 +14,7 @@ from cqs.cli.transfer.import_topics import drop_unknown_members
 from cqs.cli.transfer.topic_calls import is_without_topics, list_topics, read_tags
 from cqs.client import CallFailed, Client
 from cqs.errors import CqsError
+from cqs.model.history import BEGINNING
 from cqs.model.options.tag_names import UNFINISHED
 from cqs.model.topic import EMAIL_PROTOCOLS, WEBHOOK_PROTOCOLS, redact_url
 from cqs.util.plural import counted
@@ -76,6 +77,8 @@ class Forecast:
             line = drop_unknown_members(written, self.warn)
             is_new = line.name not in existing or UNFINISHED in read_tags(self.client, existing[line.name])
             try:
+                if BEGINNING in line.attributes:
+                    self.predict(f"topic {line.name}: the messages of its history are not copied")
                 if is_new:
                     self.rules.check_topic(line)
                 else:

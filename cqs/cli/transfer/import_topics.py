@@ -25,6 +25,7 @@ from cqs.cli.transfer.topic_calls import (
 from cqs.cli.transfer.unused_tags import set_aside_unused
 from cqs.client import CallFailed, Client
 from cqs.client.optional import optional_calls
+from cqs.model.history import BEGINNING, HISTORY_TAG, REPLAY_POLICY, REPLAY_STATUS
 from cqs.model.identity import ACCOUNT_ID
 from cqs.model.options.tag_names import UNFINISHED, list_own_keys
 from cqs.model.topic import SQS, WEBHOOK_PROTOCOLS, is_masked, mask_password, redact_url
@@ -61,12 +62,14 @@ def create_topics(client: Client, lines: Mapping[int, TopicLine], warn: Notify) 
     topics: dict[str, TopicTarget] = {}
     for number, written in lines.items():
         line = drop_unknown_members(written, warn)
-        plain = {name: value for name, value in line.attributes.items() if name != "Policy"}
+        plain = {name: value for name, value in line.settable.items() if name != "Policy"}
         with blaming(number):
             if arn := existing.get(line.name):
                 tags = read_tags(client, arn)
             else:
-                tags = set_aside_unused(line.name, line.tags, list_own_keys(line.tags), warn)
+                has_tag = BEGINNING in line.attributes and not line.name.endswith(".fifo")
+                unused = [key for key in list_own_keys(line.tags) if not (has_tag and key == HISTORY_TAG)]
+                tags = set_aside_unused(line.name, line.tags, unused, warn)
                 tags = mark_unfinished(tags, has_more_steps="Policy" in line.attributes)
                 arn = create_topic(client, line.name, plain, tags)
         topics[line.name] = TopicTarget(number, line, arn, line.name not in existing or UNFINISHED in tags)
@@ -95,7 +98,7 @@ def subscribe_queues(
     for topic in topics.values():
         with blaming(topic.number):
             found = describe_topic(client, topic.arn)
-            wanted = topic.line.attributes | {"Policy": _translate_policy(topic, topics)}
+            wanted = topic.line.settable | {"Policy": _translate_policy(topic, topics)}
             different = [name for name, value in wanted.items() if value and found.attributes.get(name) != value]
             different += [f"tag {name}" for name, value in topic.line.tags.items() if found.tags.get(name) != value]
             different += _subscribe_missing(client, topic, found, queues, warn)
@@ -175,11 +178,13 @@ def _subscribe_missing(
         attributes = {
             name: translate(text) if name == "RedrivePolicy" else text for name, text in one.attributes.items()
         }
+        if REPLAY_POLICY in attributes:
+            attributes.setdefault(REPLAY_STATUS, "Pending")
         wanted = replace(one, endpoint=translate(one.endpoint) if one.is_queue else one.endpoint, attributes=attributes)
         same = existing.get(_identify(wanted))
         if same is None:
             _subscribe(client, topic, wanted, warn)
-        elif not same.pending_confirmation and same.attributes != attributes:
+        elif not same.pending_confirmation and same.attributes | {REPLAY_STATUS: ""} != attributes | {REPLAY_STATUS: ""}:
             shown = same.endpoint.rpartition(":")[2] if one.is_queue else redact_url(same.endpoint)
             different.append(f"subscription of {shown}")
     return different

@@ -9,10 +9,13 @@ from dataclasses import dataclass, field
 from functools import cache
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from cqs.cli.transfer import Notify
 from cqs.cli.transfer.copying import to_import_entry
 from cqs.cli.transfer.destination import Batch, Destination
-from cqs.cli.transfer.export_format import BadLine, CopyLine, End, Line, MessageLine, QueueLine, TopicLine
+from cqs.cli.transfer.export_format import BadLine, ContentLine, End, EntryLine, Line, MessageLine, QueueLine, TopicLine
+from cqs.cli.transfer.import_histories import begin_histories, restart_replays
 from cqs.cli.transfer.import_progress import FINISHED, Progress, finish
 from cqs.cli.transfer.import_queues import Target, blaming, build_entry, create_queues
 from cqs.cli.transfer.import_topics import (
@@ -35,6 +38,7 @@ def create_definitions(
     """Creates the queues, topics and subscriptions that the server lacks. Takes them by their line numbers, and returns
     them by name. Raises BadLine."""
     topic_targets = create_topics(client, topics, warn)
+    begin_histories(client, topic_targets, warn)
     translated = {number: translate_queue(queue, topic_targets) for number, queue in queues.items()}
     targets = create_queues(client, translated, warn)
     subscribe_queues(client, topic_targets, targets, warn)
@@ -67,6 +71,7 @@ class Importer:
     _earlier: int = 0
     _imported: int = 0
     _copies: int = 0
+    _entries: int = 0
     _in_doubt: int = 0
     _batch: Batch[_Waiting] = field(default_factory=Batch)
     _batch_of: Progress | None = None
@@ -91,13 +96,14 @@ class Importer:
                     continue
                 if not self._seen:
                     self._targets, self._topics = create_definitions(self.client, queues, topics, self.warn)
-                if isinstance(line, MessageLine | CopyLine):
+                if isinstance(line, ContentLine):
                     with blaming(number):
                         self._add(number, line)
         except BadLine, UnreadableText:
             self._flush()
             raise
         self._flush()
+        restart_replays(self.client, self._topics, self._targets, self.warn)
         with blaming(number):
             finish(list(self._progresses.values()))
         if self._earlier:
@@ -106,7 +112,8 @@ class Importer:
             self.warn(
                 f"--skip is {self.skip}, but the file has {counted(self._seen, 'message')}; is it the right file?"
             )
-        return End(len(self._targets), self._imported - self._copies, len(self._topics), self._copies)
+        messages = self._imported - self._copies - self._entries
+        return End(len(self._targets), messages, len(self._topics), self._copies, self._entries)
 
     def describe_state(self) -> str:
         """Returns a sentence that says how far a failed import has come, and how to continue it."""
@@ -115,7 +122,7 @@ class Importer:
         resume = f"; a repeat continues from there, as does --skip {done}" if done else ""
         return f"{counted(self._imported, 'message')} imported{doubt}{resume}."
 
-    def _add(self, number: int, line: MessageLine | CopyLine) -> None:
+    def _add(self, number: int, line: ContentLine) -> None:
         self._seen += 1
         progress = self._find_progress(line)
         first = next(iter(self._progresses.values()), None)
@@ -130,20 +137,27 @@ class Importer:
             entry = build_entry(line.message, self._targets[line.queue], self._targets)
         else:
             entry = to_import_entry(line.message)
+        if isinstance(line, EntryLine):
+            sequence = line.message.attributes.get("SequenceNumber", "")
+            entry = replace(entry, published_id=line.message.message_id, published_sequence=sequence)
         waiting = _Waiting(number, progress.checkpoint)
         if progress is not self._batch_of or not self._batch.add(entry, waiting):
             self._flush()
             self._batch_of = progress
             self._batch.add(entry, waiting)
 
-    def _find_progress(self, line: MessageLine | CopyLine) -> Progress | None:
-        """Returns the progress of the line's queue or subscription, or None for a skipped copy whose subscription does
-        not exist."""
-        key = (line.queue,) if isinstance(line, MessageLine) else (line.topic, line.endpoint)
+    def _find_progress(self, line: ContentLine) -> Progress | None:
+        """Returns the progress of the line's queue, subscription or history, or None for a skipped copy whose
+        subscription does not exist."""
+        key = (line.queue,) if isinstance(line, MessageLine) else (line.topic, getattr(line, "endpoint", ""))
         if key in self._progresses:
             return self._progresses[key]
         if isinstance(line, MessageLine):
             members = {"QueueUrl": self._targets[line.queue].url}
+        elif isinstance(line, EntryLine):
+            if line.topic not in self._topics:
+                raise CqsError(f"the server has no topic {line.topic} for this entry of its history")
+            members = {"TopicArn": self._topics[line.topic].arn}
         elif (topic := self._topics.get(line.topic)) and (
             arn := find_subscription(self.client, topic, line.endpoint, self._targets)
         ):
@@ -177,6 +191,7 @@ class Importer:
                 raise
         self._imported, self._in_doubt = self._imported + stored, 0
         self._copies += stored if "SubscriptionArn" in progress.destination.members else 0
+        self._entries += stored if "TopicArn" in progress.destination.members else 0
         if refusal:
             raise BadLine(batch.items[stored].number, refusal)
         self.show(f"importing: {counted(self._imported, 'message')}")

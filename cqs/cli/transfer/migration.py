@@ -27,6 +27,7 @@ from cqs.cli.transfer.destination import Destination, is_outage
 from cqs.cli.transfer.export_format import BadLine, QueueLine, TopicLine
 from cqs.cli.transfer.exporter import Exporter, ExportPlan
 from cqs.cli.transfer.forecast import Forecast, Rules, add_dependents
+from cqs.cli.transfer.import_histories import restart_replays
 from cqs.cli.transfer.import_queues import Target, build_entry, find_dead_letter_arn
 from cqs.cli.transfer.importer import create_definitions
 from cqs.cli.transfer.listing import Lister
@@ -224,7 +225,8 @@ class Migration:
         queues = dict(enumerate(one.line for one in self.queues if not one.is_stopped))
         topics = dict(enumerate(self.topics, len(queues)))
         try:
-            self._targets, _ = create_definitions(self._target, queues, topics, warn)
+            self._targets, created = create_definitions(self._target, queues, topics, warn)
+            restart_replays(self._target, created, self._targets, warn)
         except BadLine as error:
             name, cause = (queues.get(error.number) or topics[error.number]).name, error.__cause__
             if not isinstance(cause, CallFailed) or not cause.status or cause.is_transient:

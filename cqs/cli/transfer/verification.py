@@ -6,7 +6,18 @@ from hashlib import sha256
 
 from cqs.cli.transfer import Notify
 from cqs.cli.transfer.copying import digest_attributes, to_import_entry
-from cqs.cli.transfer.export_format import BadLine, CopyLine, End, Line, MessageLine, QueueLine, TopicLine, identify
+from cqs.cli.transfer.export_format import (
+    BadLine,
+    ContentLine,
+    CopyLine,
+    End,
+    EntryLine,
+    Line,
+    MessageLine,
+    QueueLine,
+    TopicLine,
+    identify,
+)
 from cqs.model import digests
 from cqs.model.limits import QUEUE_NAME
 from cqs.shapes.extensions import PeekedMessage
@@ -18,6 +29,7 @@ def check_lines(lines: Iterable[tuple[int, Line]], *, warn: Notify | None = None
     """Yields each line that it has checked, and raises BadLine at the first that is wrong. With `warn` the export may
     have been edited: checksums are ignored, and counts that differ only cause a warning."""
     queues: set[str] = set()
+    histories: set[str] = set()
     counts: Counter[type] = Counter()
     digest = sha256()
     for number, line in lines:
@@ -30,7 +42,11 @@ def check_lines(lines: Iterable[tuple[int, Line]], *, warn: Notify | None = None
             queues.add(line.name)
         elif isinstance(line, MessageLine) and line.queue not in queues:
             raise BadLine(number, f"the export has no queue {line.queue}")
-        elif isinstance(line, MessageLine | CopyLine):
+        elif isinstance(line, TopicLine) and line.has_entries:
+            histories.add(line.name)
+        elif isinstance(line, EntryLine) and line.topic not in histories:
+            raise BadLine(number, f"the export has no topic {line.topic} with a history")
+        elif isinstance(line, ContentLine):
             digest.update(identify(line.message))
             try:
                 to_import_entry(line.message)
@@ -39,7 +55,7 @@ def check_lines(lines: Iterable[tuple[int, Line]], *, warn: Notify | None = None
             if warn is None and (part := _find_change(line.message)):
                 raise BadLine(number, f"the checksum of the message's {part} is wrong. {_IF_EDITED}")
         elif isinstance(line, End):
-            found = End(counts[QueueLine], counts[MessageLine], counts[TopicLine], counts[CopyLine])
+            found = End(counts[QueueLine], counts[MessageLine], counts[TopicLine], counts[CopyLine], counts[EntryLine])
             if found.to_counts() != line.to_counts():
                 difference = f"the export had {line.describe()}, but this file has {found.describe()}"
                 if warn is None:

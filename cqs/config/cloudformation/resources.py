@@ -30,7 +30,7 @@ _NAME_PROPERTIES = {QUEUE: "QueueName", TOPIC: "TopicName"}
 _ATTRIBUTES = {
     QUEUE: ATTRIBUTES.keys() - {"Policy", "RedrivePolicy"},
     TOPIC: (
-        "ContentBasedDeduplication", "DisplayName", "FifoThroughputScope", "FifoTopic",
+        "ArchivePolicy", "ContentBasedDeduplication", "DisplayName", "FifoThroughputScope", "FifoTopic",
         "MaximumMessageSize", "SignatureVersion", "TracingConfig",
     ),
 }  # fmt: skip
@@ -38,7 +38,7 @@ _ATTRIBUTES = {
 _WITHOUT_EFFECT = ("DisplayName", "KmsDataKeyReusePeriodSeconds", "TracingConfig")
 """The attributes that CQS stores but does not act on."""
 _DEFAULT_KEYS = {QUEUE: "alias/aws/sqs", TOPIC: "alias/aws/sns"}
-_SUBSCRIPTION_VALUES = ("Endpoint", "RawMessageDelivery", "FilterPolicy", "FilterPolicyScope")
+_SUBSCRIPTION_VALUES = ("Endpoint", "RawMessageDelivery", "FilterPolicy", "FilterPolicyScope", "ReplayPolicy")
 _SCOPES = {theirs: ours for ours, theirs in FILTER_SCOPES.items()}
 
 
@@ -184,6 +184,8 @@ class _Translation:
         if (filter_on := _SCOPES.get(scope.text(FILTER_SCOPES["attributes"]))) is None:
             raise scope.refuse(f"must be {' or '.join(_SCOPES)}")
         entry |= {"filter": properties["FilterPolicy"].document() or "{}", "filter_on": filter_on}
+        if replay_policy := properties["ReplayPolicy"].document():
+            entry["replay_policy"] = replay_policy
         entry["dead_letter"] = self._find_dead_letter_queue(redrive_policy)
         self._draft.ignore_all_but(properties, *taken)
         return entry

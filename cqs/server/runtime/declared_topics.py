@@ -16,6 +16,7 @@ from msgspec.structs import replace
 from cqs.config.topics import DeclaredSubscription, DeclaredTopic
 from cqs.errors import ConfigError, NotFound, SqsError
 from cqs.model.filters import mistakes
+from cqs.model.history import ARCHIVE_POLICY, REPLAY_POLICY
 from cqs.model.identity import Caller
 from cqs.model.queue import QueueName
 from cqs.model.topic import SQS, Subscription, Topic, TopicName, infer_attributes
@@ -83,9 +84,15 @@ async def _declare_topic(engine: Engine, file: AppliedFile, wanted: DeclaredTopi
     if topic is None:
         topic = await topics.create(engine, key, {**infer_attributes(key.name), **wanted.attributes}, wanted.tags)
     else:
-        edited = entry.list_edited(topic.uid)
+        edited, history = entry.list_edited(topic.uid), topic.history
+        is_off = ARCHIVE_POLICY not in rules.change_topic(topic, wanted.attributes).attributes
+        if history and is_off and not entry.is_known(topic.uid):  # Only an edit of the file deletes a history.
+            edited.discard(ARCHIVE_POLICY)
         await topics.tag(engine, topic, {name: text for name, text in wanted.tags.items() if TAG + name in edited})
         topic = await topics.set_attributes(engine, topic, _select(wanted.attributes, edited))
+        if history and (topic.history.retention_ms if topic.history else 0) < history.retention_ms:
+            what = "shortens its history, so older messages are deleted" if topic.history else "deletes its history"
+            file.warnings.append(f"config: topic {wanted.name!r}: ({wanted.origin}) the file {what}")
     await entry.record(topic.uid)
     kept = _list_differences(topic.attributes, rules.change_topic(topic, wanted.attributes).attributes)
     kept += [TAG + name for name, text in wanted.tags.items() if topic.tags.get(name) != text]
@@ -103,7 +110,9 @@ async def _declare_subscription(
     elif wanted.dead_letter is not None:
         attributes["RedrivePolicy"] = ""
     protocol = wanted.url.partition(":")[0] or SQS
-    drafted = subscriptions.draft(engine, topic, Caller(account=topic.account), endpoint, attributes, protocol)
+    # A client may have ended the history since the ReplayPolicy was applied, and that must not stop a start.
+    possible = attributes if topic.history else _select(attributes, attributes.keys() - {REPLAY_POLICY})
+    drafted = subscriptions.draft(engine, topic, Caller(account=topic.account), endpoint, possible, protocol)
     subscriber = wanted.queue or sha256(drafted.endpoint.encode()).hexdigest()  # A URL may be a secret.
     entry = await file.read_entry(engine, f"subscription {topic.account} {topic.name} {subscriber}", attributes)
     if wanted.url:
@@ -111,10 +120,12 @@ async def _declare_subscription(
     else:
         stored = subscriptions.find_by_queue(topic, endpoint) or await subscriptions.subscribe(engine, topic, drafted)
     edited = entry.list_edited(stored.id)
+    if REPLAY_POLICY in possible and REPLAY_POLICY not in _list_differences(stored.attributes, drafted.attributes):
+        edited.discard(REPLAY_POLICY)  # In another layout, it would start the replay again.
     if changes := _select(attributes, edited | _FILTER if edited & _FILTER else edited):
         await subscriptions.set_attributes(engine, topic, stored.id, changes)
     await entry.record(stored.id)
-    unedited = attributes.keys() - changes.keys()
+    unedited = possible.keys() - changes.keys()
     return [name for name in _list_differences(stored.attributes, drafted.attributes) if name in unedited]
 
 

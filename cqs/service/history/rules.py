@@ -11,7 +11,16 @@ from msgspec.structs import replace
 from cqs.errors import InvalidParameter
 from cqs.model import limits
 from cqs.model.filters import documents
-from cqs.model.history import ARCHIVE_POLICY, DAY_MS, HISTORY_TAG, REPLAY_POLICY, RETENTION_DAYS_MAX, History, Replay
+from cqs.model.history import (
+    ARCHIVE_POLICY,
+    DAY_MS,
+    HISTORY_TAG,
+    REPLAY_POLICY,
+    RETENTION_DAYS_MAX,
+    History,
+    Replay,
+    Stage,
+)
 from cqs.model.topic import Subscription, Topic, compare_subscriptions
 from cqs.util.duration import parse_duration_ms
 
@@ -117,13 +126,28 @@ def derive_replays(old: Topic, new: Topic, now_ms: int, rng: random.Random) -> T
         text = one.attributes.get(REPLAY_POLICY)
         if text is None:
             new = new.with_subscription(replace(one, replay=None)) if one.replay else new
-        elif one.replay is None or before is None or text != before.attributes.get(REPLAY_POLICY):
+        elif one.replay is None or (before and text != before.attributes.get(REPLAY_POLICY)):
             check_start(one, now_ms)
             span = read_span(one)
             joined_ms = 0 if new.is_fifo or span.until_ms else choose_joined_ms(new, now_ms)
             replay = Replay(id=str(UUID(int=rng.getrandbits(128), version=4)), joined_ms=joined_ms)
             new = new.with_subscription(replace(one, replay=None if one.is_pending else replay))
     return new
+
+
+def restore_replay(topic: Topic, new: Subscription, text: str, status: str) -> Subscription:
+    """Returns an imported subscription with its ReplayPolicy, whose replay does not run. One that had not ended counts
+    as failed, and gets nothing until the policy is set again. Raises InvalidParameter."""
+    try:
+        span = read_replay_policy(text)
+    except ValueError as error:
+        raise InvalidParameter(f"{REPLAY_POLICY}: {error}") from error
+    if span is None:
+        return new
+    is_paused = span.until_ms or (topic.history and status not in ("Completed", "Failed"))
+    stage = Stage.COMPLETED if status == "Completed" else Stage.FAILED
+    replay = Replay(id=new.id, stage=stage, joined_ms=0 if is_paused else 1)
+    return replace(new, attributes={**new.attributes, REPLAY_POLICY: text}, replay=replay)
 
 
 def choose_joined_ms(topic: Topic, now_ms: int) -> int:

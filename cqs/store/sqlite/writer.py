@@ -23,7 +23,7 @@ from cqs.model import ids
 from cqs.model.message import Message
 from cqs.store import rows
 from cqs.store.damage import Damaged
-from cqs.store.interface import Lease, TargetGone
+from cqs.store.interface import ADDRESS_TAKEN, Lease, TargetGone
 from cqs.store.sqlite import catalog, sql
 from cqs.store.sqlite.batch import Plan, Result, count_bytes
 from cqs.store.sqlite.data_dir import identify_file
@@ -334,4 +334,4 @@ class Writer:
 
 
 def _taken(address: int) -> str:
-    return f"Address {ids.text_of(address)} is in use by another message."
+    return f"Address {ids.text_of(address)} {ADDRESS_TAKEN}."

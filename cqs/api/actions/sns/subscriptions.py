@@ -7,13 +7,15 @@ from contextlib import suppress
 from cqs.api.actions.sns.lookup import check_faults, find_topic, take_page
 from cqs.api.auth.access import read_key
 from cqs.api.context import Context
+from cqs.api.request import is_from_command
 from cqs.auth.restrictions import is_allowed
 from cqs.auth.topics import attach_subscriber, authorize, authorize_endpoint, authorize_role, check_not_denied
 from cqs.errors import AccessDenied, InvalidParameter, MissingAuthenticationToken, NotFound
-from cqs.model.history import REPLAY_POLICY
+from cqs.model.history import REPLAY_POLICY, REPLAY_STATUS
 from cqs.model.identity import Mode, Role
 from cqs.model.topic import Subscription, Topic
 from cqs.service.history import access, replays
+from cqs.service.history.rules import restore_replay
 from cqs.service.topics import portability, rules, subscriptions, topics
 from cqs.service.webhooks import confirmation, passwords, policy
 from cqs.shapes import topics as shapes
@@ -25,14 +27,16 @@ async def subscribe(context: Context, request: shapes.SubscribeInput) -> shapes.
         context.add_circumstances()
         context.caller = attach_subscriber(context.caller, request.protocol, endpoint)
     topic = (await find_topic(context, request.topic_arn)).topic
-    new = subscriptions.draft(
-        context.engine, topic, context.caller, request.endpoint, request.attributes, request.protocol
-    )
+    attributes = dict(request.attributes)
+    status = attributes.pop(REPLAY_STATUS, "") if REPLAY_POLICY in attributes and is_from_command(context.head) else ""
+    imported = attributes.pop(REPLAY_POLICY) if status else "{}"
+    new = subscriptions.draft(context.engine, topic, context.caller, request.endpoint, attributes, request.protocol)
+    new = restore_replay(topic, new, imported, status)
     await _authorize_queues(context, new)
-    if request.attributes:
+    if attributes:
         with rules.blame_attributes():
             _check(
-                context, topic, new, request.attributes, subscriptions.find_same(context.engine.key_ring, topic, new)
+                context, topic, new, attributes, subscriptions.find_same(context.engine.key_ring, topic, new)
             )
     subscription = await subscriptions.subscribe(context.engine, topic, new)
     await confirmation.request(context.engine, topic, subscription, context.base_urls.of(context.head))
@@ -115,7 +119,7 @@ async def get_subscription_attributes(
         "ConfirmationWasAuthenticated": str(subscription.is_authenticated).lower(),
     }
     if REPLAY_POLICY in attributes:
-        attributes["ReplayStatus"] = replays.describe_status(subscription)
+        attributes[REPLAY_STATUS] = replays.describe_status(subscription)
     if not subscription.filter_policy:
         del attributes["FilterPolicyScope"]
     return shapes.GetSubscriptionAttributesResponse(attributes=attributes)

@@ -27,10 +27,11 @@ An export holds one account. If the server has others, the command writes the fi
 if your key is the id of an account other than 000000000000. A server that checks keys names them only to an
 administrator of its own account.
 
-The file has one JSON object on each line. Its Type is Export for the header, then Queue, Topic, Message or Copy, and
-End for the last line, which an interrupted export lacks. Messages look as ExportMessages returns them. The header's
-Version is 1 for queues alone, 2 with topics, 3 with webhooks or e-mail subscriptions, and 4 with copies. The last line
-has a Checksum of all others. If that is wrong, the import ends with a warning.
+The file has one JSON object on each line. Its Type is Export for the header, then Queue, Topic, Message, Copy or
+Entry (of a topic's history), and End for the last line, which an interrupted export lacks. Messages look as
+ExportMessages returns them. The header's Version is 1 for queues alone, 2 with topics, 3 with webhooks or e-mail
+subscriptions, 4 with copies, 5 with pauses, and 6 with histories. The last line has a Checksum of all others. If that
+is wrong, the import ends with a warning.
 """
 
 

@@ -15,7 +15,7 @@ from cqs.cli.commands.server_command import Session, retrying_command, with_epil
 from cqs.cli.commands.transfer.lockout import warn_of_lockout
 from cqs.cli.transfer import Notify
 from cqs.cli.transfer.destination import CannotEncrypt, is_encryption_feigned
-from cqs.cli.transfer.export_format import BadLine, CopyLine, Line, MessageLine, QueueLine, TopicLine, decode_lines
+from cqs.cli.transfer.export_format import BadLine, ContentLine, Line, QueueLine, TopicLine, decode_lines
 from cqs.cli.transfer.importer import Importer
 from cqs.cli.transfer.verification import check_lines
 from cqs.client import Client
@@ -54,7 +54,8 @@ def command(session: Session, path: str, skip: int, restart: bool, no_verify: bo
     keep their settings, subscriptions and messages.
 
     If the import fails or is killed, run the command again. The import then continues, and stores no message twice.
-    After an import has succeeded, importing the same file again adds its messages a second time.
+    After an import has succeeded, importing the same file again adds its messages a second time, except to
+    the history of a topic.
     """
     name = STDIN_NAME if path == STDIN else path
     with click.open_file(path, "rb") as file, showing_progress() as show:
@@ -94,7 +95,7 @@ def _verify(file: IO[bytes], name: str, show: Notify, skip: int, client: Client)
     start, seen, is_feigned = file.tell(), 0, cache(lambda: is_encryption_feigned(client))
     try:
         for number, line in check_lines(decode_lines(read_lines(file, name))):
-            if isinstance(line, MessageLine | CopyLine):
+            if isinstance(line, ContentLine):
                 seen += 1
                 if seen > skip and line.message.encrypted and is_feigned():
                     raise BadLine(number, str(CannotEncrypt()))

@@ -8,10 +8,12 @@ from msgspec.structs import replace
 from cqs.api.attributes import parse_changes
 from cqs.cli.transfer.export_format import QueueLine, SubscriptionEntry, TopicLine
 from cqs.errors import CqsError
+from cqs.model.history import REPLAY_POLICY, REPLAY_STATUS
 from cqs.model.options.table import ATTRIBUTES, FIFO_SWITCHES
 from cqs.model.queue import Settings
 from cqs.model.topic import SQS, Subscription, Topic, infer_attributes
 from cqs.service import encryption, queue_rules, tags
+from cqs.service.history.rules import restore_replay
 from cqs.service.topics import rules as topic_rules
 
 
@@ -40,7 +42,7 @@ class ServerRules:
         ]
 
     def check_topic(self, line: TopicLine) -> None:
-        attributes = {**infer_attributes(line.name), **line.attributes}
+        attributes = {**infer_attributes(line.name), **line.settable}
         topic_rules.check_name(line.name, is_fifo=attributes.get("FifoTopic", "").lower() == "true")
         topic_rules.check_tags(line.tags)
         topic_rules.change_topic(_build_topic(line), attributes)
@@ -52,7 +54,9 @@ class ServerRules:
         elif topic.is_fifo:
             raise CqsError("a FIFO topic delivers only to queues")
         blank = Subscription(id="", owner="", principal="", endpoint=entry.endpoint, protocol=entry.protocol or SQS)
-        topic_rules.change_subscription(topic, blank, entry.attributes)
+        attributes = dict(entry.attributes)
+        restore_replay(topic, blank, attributes.pop(REPLAY_POLICY, "{}"), attributes.pop(REPLAY_STATUS, ""))
+        topic_rules.change_subscription(topic, blank, attributes)
 
 
 def _build_topic(line: TopicLine) -> Topic:
