@@ -1,16 +1,19 @@
-"""Version 6 of the export, which has histories and replays, is read."""
+"""Version 6 of the export, which has histories and replays, is read. The last release refuses it."""
 
 import json
 
+import pytest
+
 from tests.compat.job_sample import EXPORTS
+from tests.compat.server import LAST_RELEASE, Server, export
 from tests.protocol.measured import measured
 from tests.support.shell import Shell
 
 VERSION_6 = EXPORTS / "version-6.jsonl"
 
 
-def summarize(export):
-    lines = list(map(json.loads, export.splitlines()))
+def summarize(text):
+    lines = list(map(json.loads, text.splitlines()))
     (topic,) = (one for one in lines if one["Type"] == "Topic")
     messages = [one["Message"] for one in lines if one["Type"] == "Entry"]
     return topic, [(one["MessageId"], one["Body"], one["Attributes"]) for one in messages]
@@ -25,3 +28,11 @@ async def test_version_6_is_imported_with_its_history_and_its_paused_subscriptio
         assert told.endswith("1 topic, 2 history entries and 2 messages\n")
         assert summarize(await shell.text("export")) == summarize(VERSION_6.read_text())
         assert not list(node.bench.engine.moves.active())
+
+
+@pytest.mark.slow
+def test_the_last_release_refuses_version_6_before_it_calls_a_server(tmp_path):
+    stopped = Server(tmp_path / "server", {}, export(LAST_RELEASE, tmp_path))
+
+    with pytest.raises(AssertionError, match="the format has version 6"):
+        stopped.run("import", str(VERSION_6))

@@ -11,8 +11,9 @@ from cqs.model.history import DAY_MS
 from cqs.model.message import SEALED_BODY
 from cqs.model.topic import TopicName
 from cqs.service import dormant_tags, queues
-from cqs.service.history import entries, replays, upkeep
+from cqs.service.history import entries, importing, replays, upkeep
 from cqs.service.history.rules import Span
+from cqs.service.message_rules import MessageInput
 from cqs.service.moves.runner import Mover
 from cqs.service.topics import topics
 from cqs.store.cassandra.repair_history import ask_one_replica
@@ -80,6 +81,26 @@ class HistoryContract:
         assert await tend(site, topic, DAY_MS // 2) == (["a", "b", "c"], 3)
         assert await tend(site, topic, SETTLED_MS) == (["c"], 1)
         assert await tend(site, topic, DAY_MS) == ([], 0)
+
+    @both_kinds
+    async def test_imported_entries_that_share_a_millisecond_and_counter_are_replayed_once(self, site, suffix):
+        bench, fifo = site.bench, {"group": "g", "dedup_id": "d"} if suffix else {}
+        topic, now_ms = await create_with_history(bench, name_anew(suffix), days=365), bench.clock.now_ms()
+        await publish(bench, topic, "new")
+        assert await tend(site, topic, SETTLED_MS) == (["new"], 1)
+        firsts = [ids.text_of(ids.first_at(now_ms - 300 * DAY_MS) + (node << 45)) for node in (1, 2, 3)]
+        imports = [
+            importing.check(topic, MessageInput(one, **fifo), one, number if suffix else 0, "", now_ms)
+            for number, one in enumerate(firsts, 1)
+        ]
+
+        for part in (imports[:1], imports, imports):
+            await importing.store(bench.engine, topic, part)
+
+        assert await tend(site, topic) == ([*firsts, "new"], 4)
+        queue = await listen(bench, topic, name_anew(suffix), ReplayPolicy=write_policy())
+        await finish_replays(bench)
+        assert await take_bodies(bench, queue) == [*firsts, "new"]
 
     async def test_a_history_that_is_switched_off_is_deleted_but_not_the_next_one(self, site):
         bench, topic = site.bench, await create_with_history(site.bench, name_anew())

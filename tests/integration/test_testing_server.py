@@ -62,6 +62,20 @@ def poll(server, sqs):
         server.reset()
 
 
+def test_a_reset_removes_a_history_and_its_replay(server):
+    sns = boto3.Session("test", "any", region_name="us-east-1").client("sns", endpoint_url=server.url)
+    replay = {"ReplayPolicy": '{"PointType": "Timestamp", "StartingPoint": "2020-01-01"}', "RawMessageDelivery": "true"}
+    for body in ("before", "after"):
+        server.reset()
+        url = create(sqs := connect(server))
+        topic = sns.create_topic(Name="news", Tags=[{"Key": "cqs:history", "Value": "1d"}])["TopicArn"]
+        sns.publish(TopicArn=topic, Message=body)
+
+        sns.subscribe(TopicArn=topic, Protocol="sqs", Endpoint=arn(sqs, url), Attributes=replay)
+
+        assert bodies(receive(sqs, url, 10, 5)) == [body]
+
+
 def test_sts_names_the_account_of_the_queues_but_is_not_offered_unasked(server):
     for key, account in (("test", "000000000000"), ("111122223333", "111122223333")):
         sqs = connect(server, key)

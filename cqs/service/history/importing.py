@@ -22,7 +22,7 @@ from cqs.model import ids, limits
 from cqs.model.message import Message
 from cqs.model.topic import Notification, Topic
 from cqs.service.engine import Engine
-from cqs.service.history import entries
+from cqs.service.history import entries, upkeep
 from cqs.service.import_messages import Imported
 from cqs.service.message_rules import MessageInput
 from cqs.service.topics import notification_rules, topics
@@ -110,6 +110,7 @@ async def store(engine: Engine, topic: Topic, imports: Sequence[ImportedEntry]) 
                     raise
             stored = await engine.store.filter_stored(queue, list(placed))
         if not (left := {first: left[first] for address, first in placed.items() if address not in stored}):
+            await upkeep.forget_count(engine, topic)
             return
     raise OutcomeUnknown(f"The store has no free address for the entry {ids.text_of(min(left))}.")
 

@@ -8,8 +8,7 @@ from cqs.cli.doctor.catalog_checks import check_replays
 from cqs.model import ids
 from cqs.model.message import Attribute
 from cqs.model.topic import Notification, TopicName
-from cqs.service.history import entries, importing
-from cqs.service.message_rules import MessageInput
+from cqs.service.history import entries
 from cqs.service.topics import topics
 from tests.support.shell import Shell, shell  # noqa: F401
 from tests.unit.cli.commands.exports import failure
@@ -58,19 +57,6 @@ async def test_a_history_comes_back_whole_and_once(shell, name):
     assert copy.history == topic.history
 
 
-async def test_entries_take_other_addresses_than_the_rows_that_are_there(shell):
-    bench = shell.node.bench
-    topic, now_ms = await create_with_history(bench, "news"), bench.clock.now_ms()
-    firsts = [ids.first_at(now_ms) + (node << 45) for node in (1, 2, 3)]  # Three nodes of a cluster, in one millisecond.
-    imports = [importing.check(topic, MessageInput("m"), ids.text_of(one), 0, "", now_ms) for one in firsts]
-    await entries.create_queue(bench.engine, await bench.engine.topics.find(topic.key))
-
-    for part in (imports[:1], imports, imports):
-        await importing.store(bench.engine, topic, part)
-
-    assert [one.message_id for one in await read_history(bench, topic)] == ids.texts_of(firsts)
-
-
 async def test_only_the_replay_that_had_not_ended_runs_again(shell):
     bench, other = shell.node.bench, Shell(shell.node, OTHER)
     topic = await create_with_history(bench)
@@ -106,3 +92,17 @@ async def test_a_history_that_is_left_out_or_has_no_place_is_named(shell):
 
     assert told.exit_code == 0 and "the messages of its history are not copied" in told.stderr
     assert "keeps no history. Give it the tag cqs:history" in await failure(other, "import", given=export)
+
+
+async def test_an_entry_that_no_publish_could_have_made_is_refused(shell):
+    bench, other = shell.node.bench, Shell(shell.node, OTHER)
+    await publish(bench, await create_with_history(bench), "old")
+    export = await shell.text("export", "--one-account")
+    (message,) = (line["Message"] for line in list_lines(export, "Entry"))
+
+    for old, new, reason in (
+        (message["MessageId"], "mine", "PublishedId"),
+        (message["Attributes"]["SequenceNumber"], "9" * 20, "from the future"),
+        ('"MessageGroupId":"g"', '"MessageGroupId":" "', "no published message"),
+    ):
+        assert reason in await failure(other, "import", "--no-verify", given=export.replace(old, new))
