@@ -37,8 +37,8 @@ _TOKEN = re.compile(rf"[0-9a-f]{{1,31}}(\.[0-9a-f]{{1,31}}){{3,{3 + COUNT_MAX}}}
 
 
 async def export_messages(context: Context, request: ExportMessagesRequest) -> ExportMessagesResult:
-    """Returns a page of a queue's messages, of a subscription's undelivered copies, or of a topic's history. Raises what
-    `Listing.read_page` raises."""
+    """Returns a page of a queue's messages, of a subscription's undelivered copies, or of a topic's history. Raises
+    what `Listing.read_page` raises."""
     cursor = _parse_token(request.next_token)
     if request.topic_arn and not (request.queue_url or request.subscription_arn or request.tenant):
         topic = (await find_history(context, request.topic_arn, "Subscribe")).topic
@@ -89,7 +89,9 @@ async def _list_shards(context: Context, request: ExportMessagesRequest) -> Sequ
     if request.subscription_arn and not (request.queue_url or request.topic_arn) and request.tenant is None:
         return await (await find_recovery(context, request.subscription_arn)).list_holders()
     if request.subscription_arn or request.topic_arn or not request.queue_url:
-        raise InvalidParameterValue("Give either a QueueUrl, optionally with a Tenant, or a SubscriptionArn, or a TopicArn.")
+        raise InvalidParameterValue(
+            "Give either a QueueUrl, optionally with a Tenant, or a SubscriptionArn, or a TopicArn."
+        )
     queue = await context.engine.coherence.registry_sync.reread(await context.queue(request.queue_url))
     if request.tenant is None:
         return queue.list_shards()

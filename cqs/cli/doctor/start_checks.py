@@ -171,7 +171,9 @@ async def try_declared(
     await bootstrap.start(engine)
     home = loaded.config.behaviour.account
     refused = await declared_queues.declare(engine, loaded.queues, home, loaded.topics)
-    ignored = await declared_topics.declare(engine, [_assume_history(one, topics) for one in loaded.topics], home, refused)
+    ignored = await declared_topics.declare(
+        engine, [_assume_history(one, topics) for one in loaded.topics], home, refused
+    )
     dormant = await declared_queues.settle_tags(engine, loaded)
     ignored += [f"at the next start: {text}" for text in dormant]
     known = {queue.key for queue, _ in list_early_expiries(stored)}  # `check_queues` reports these.

@@ -184,7 +184,9 @@ def _subscribe_missing(
         same = existing.get(_identify(wanted))
         if same is None:
             _subscribe(client, topic, wanted, warn)
-        elif not same.pending_confirmation and same.attributes | {REPLAY_STATUS: ""} != attributes | {REPLAY_STATUS: ""}:
+        elif not same.pending_confirmation and same.attributes | {REPLAY_STATUS: ""} != attributes | {
+            REPLAY_STATUS: ""
+        }:
             shown = same.endpoint.rpartition(":")[2] if one.is_queue else redact_url(same.endpoint)
             different.append(f"subscription of {shown}")
     return different

@@ -35,9 +35,7 @@ async def subscribe(context: Context, request: shapes.SubscribeInput) -> shapes.
     await _authorize_queues(context, new)
     if attributes:
         with rules.blame_attributes():
-            _check(
-                context, topic, new, attributes, subscriptions.find_same(context.engine.key_ring, topic, new)
-            )
+            _check(context, topic, new, attributes, subscriptions.find_same(context.engine.key_ring, topic, new))
     subscription = await subscriptions.subscribe(context.engine, topic, new)
     await confirmation.request(context.engine, topic, subscription, context.base_urls.of(context.head))
     returns_arn = request.return_subscription_arn or not subscription.is_pending

@@ -10,12 +10,19 @@ from cqs.model.message import Attribute
 from cqs.model.topic import Notification, TopicName
 from cqs.service.history import entries
 from cqs.service.topics import topics
-from tests.support.shell import Shell, shell  # noqa: F401
+from tests.protocol.measured import measured
+from tests.support.shell import Shell
 from tests.unit.cli.commands.exports import failure
 from tests.unit.service.history.replaying import create_with_history, finish_replays, write_policy
 from tests.unit.service.topics.publishing import listen, publish
 
 OTHER = "111122223333"
+
+
+@pytest.fixture
+async def shell():
+    async with measured() as node:
+        yield Shell(node)
 
 
 def list_lines(export, kind):
@@ -40,7 +47,9 @@ async def test_a_history_comes_back_whole_and_once(shell, name):
     texts = json.dumps({"default": "any", "sqs": "queued", "https": "posted"})
     attributes = (Attribute("colour", "String", b"red"),)
     bench.clock.advance_ms(5_000)
-    await publish(bench, topic, Notification(message=texts, structure="json", subject="s", attributes=attributes, **fifo))
+    await publish(
+        bench, topic, Notification(message=texts, structure="json", subject="s", attributes=attributes, **fifo)
+    )
     await publish(bench, topic, *map(str, range(9)))
     bench.clock.advance_ms(60_000)
     export = await shell.text("export", "--one-account")
