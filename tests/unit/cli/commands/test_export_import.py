@@ -153,7 +153,7 @@ async def test_skipping_more_than_the_file_has_is_warned_of(shell: Shell) -> Non
         ("", "line 1: it is empty"),
         ("hello\n", "line 1: not the start of an export"),
         ("".join(LINES[1:]), "line 1: not the start of an export"),
-        ("".join(LINES).replace('"Version":1', '"Version":6'), "line 1: the format has version 6"),
+        ("".join(LINES).replace('"Version":1', '"Version":7'), "line 1: the format has version 7"),
         ("".join(LINES).replace('"jobs"', '"/000000000000/orders"'), "line 2: '/000000000000/orders' is not a valid"),
         ("".join(LINES).replace('"45"', '"-1"'), "line 2: Invalid value"),
     ],
