@@ -82,7 +82,8 @@ class Listing:
         if cursor.part >= len(self.shards):
             return ExportPage([], set(), [], None)
         shard, coherence = self.shards[cursor.part], self.engine.coherence
-        if shard is None or (shard_of(shard) in coherence.idle and not coherence.expiry.may_hold(shard)):
+        is_idle = shard and not shard.is_history and shard_of(shard) in coherence.idle
+        if shard is None or (is_idle and not coherence.expiry.may_hold(shard)):
             return await self.read_page(Cursor(cursor.part + 1))
         oldest_ms = await coherence.expiry.read_earlier_clock_ms() - shard.settings.retention_ms
         if not cursor.end:

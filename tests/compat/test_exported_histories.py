@@ -31,6 +31,17 @@ async def test_version_6_is_imported_with_its_history_and_its_paused_subscriptio
 
 
 @pytest.mark.slow
+def test_a_server_on_sqlite_exports_the_history_that_it_has_imported(tmp_path):
+    sample = VERSION_6.read_text()
+    sent_ms = int(summarize(sample)[1][-1][2]["SentTimestamp"])
+
+    with Server(tmp_path, {}, now_ms=sent_ms + 1_000) as server:
+        server.run("import", stdin=sample)
+
+        assert summarize(server.run("export")) == summarize(sample)
+
+
+@pytest.mark.slow
 def test_the_last_release_refuses_version_6_before_it_calls_a_server(tmp_path):
     stopped = Server(tmp_path / "server", {}, export(LAST_RELEASE, tmp_path))
 

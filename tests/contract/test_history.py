@@ -11,6 +11,7 @@ from cqs.model.history import DAY_MS
 from cqs.model.message import SEALED_BODY
 from cqs.model.topic import TopicName
 from cqs.service import dormant_tags, queues
+from cqs.service.export_messages import Cursor, Listing
 from cqs.service.history import entries, importing, replays, upkeep
 from cqs.service.history.rules import Span
 from cqs.service.message_rules import MessageInput
@@ -98,6 +99,8 @@ class HistoryContract:
             await importing.store(bench.engine, topic, part)
 
         assert await tend(site, topic) == ([*firsts, "new"], 4)
+        exported = await Listing(bench.engine, [topic.as_history()]).read_page(Cursor())
+        assert [one.message.message_id for one in exported.messages[:-1]] == firsts
         queue = await listen(bench, topic, name_anew(suffix), ReplayPolicy=write_policy())
         await finish_replays(bench)
         assert await take_bodies(bench, queue) == [*firsts, "new"]

@@ -12,6 +12,7 @@ from cqs.model import action_table
 from cqs.model.action_table import AWS_ACTIONS, UNRESTRICTED, list_needed
 from cqs.model.identity import Mode
 from cqs.model.topic import Subscription, TopicName
+from cqs.service.topics import rules, topics
 from cqs.shapes.shape import Shape
 from tests.unit.api.restricted_shop import ARN, DELETE, RECEIVE, SEND, TOPIC, Shop, allow, both_modes, deny, write
 from tests.unit.api.signed_world import DEAD_ARN, URL, members, said
@@ -311,3 +312,23 @@ async def test_a_pause_is_only_for_those_who_may_change_the_queue(action, given)
     await shop.set_queue_policy(deny("sqs:SetQueueAttributes", Principal={"AWS": SHOP}))
     another = {"Tags": {"cqs:paused": "false"}} if action == "TagQueue" else given
     assert await shop.refusal(action, QueueUrl=URL, **another)
+
+
+@both_modes
+@pytest.mark.parametrize(
+    ("action", "given", "needed"),
+    [
+        ("ExportMessages", {}, ["sns:Subscribe"]),
+        ("ContinueImport", {"ImportId": "i"}, ["sns:SetTopicAttributes", "sns:Publish"]),
+    ],
+)
+async def test_a_history_is_exported_and_imported_only_with_its_topics_permissions(mode, action, given, needed):
+    shop = await Shop.make(mode)
+    engine = shop.world.bench.engine
+    await topics.tag(engine, await topics.find(engine, rules.parse_arn(TOPIC)), {"cqs:history": "1d"})
+
+    for lacking in needed:
+        await shop.restrict(allow("*"), deny(lacking))
+        assert TOPIC in await shop.refusal(action, TopicArn=TOPIC, **given)
+    await shop.restrict(allow(needed, TOPIC))
+    members(await shop.world.call("shop", action, TopicArn=TOPIC, **given))
