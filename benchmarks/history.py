@@ -1,11 +1,11 @@
 """What a topic's history costs a publish, a replay and a start, as the history grows.
 
-    python -m benchmarks.history                                        # SQLite; about two minutes
+    python -m benchmarks.history                                        # SQLite; about a minute
     python -m benchmarks.history --store postgres --sizes 1000 200000
 
 The service runs in this process, without HTTP, on a FIFO topic. The older entries are written straight to the store,
 one for each millisecond. The clock is moved by hand, so no figure includes a pause. The replay of everything ends after
-`--replayed` messages, and each figure but the start is for one message.
+`--replayed` messages. Each figure in µs is for one message.
 """
 
 import tempfile
@@ -20,18 +20,19 @@ from msgspec.structs import replace
 
 from benchmarks import table
 from cqs.model import ids
+from cqs.model.identity import Caller, Mode
+from cqs.model.topic import Notification, Topic, TopicName
 from cqs.service.history import entries, replays, upkeep
 from cqs.service.history.rules import Span
 from cqs.service.moves.runner import Mover
-from cqs.service.topics import topics
+from cqs.service.topics import publish as publishing
+from cqs.service.topics import subscriptions, topics
 from cqs.store.dedup import SEQUENCE_MS_SHIFT
 from cqs.testing.clock import ManualClock
 from tests.contract.postgres.home import PostgresHome
 from tests.contract.sqlite.home import SqliteHome
-from tests.support.engine import Bench, make_bench
+from tests.support.engine import ACCOUNT, Bench, make_bench
 from tests.support.postgres_server import run_postgres
-from tests.unit.service.history.replaying import create_with_history, take_step
-from tests.unit.service.topics.publishing import create_topic, listen, publish
 
 PUBLISHES, WRITTEN_AT_ONCE = 500, 5_000
 BODY = "x" * 120
@@ -41,7 +42,7 @@ BODY = "x" * 120
 def provide_home(kind: str, clock: ManualClock) -> Iterator[Any]:
     if kind == "postgres":
         with run_postgres() as host:
-            yield PostgresHome(host, clock)
+            yield PostgresHome(host, clock)  # type: ignore[no-untyped-call]
     else:
         with tempfile.TemporaryDirectory() as folder:
             yield SqliteHome(Path(folder, "data"), clock)
@@ -60,10 +61,29 @@ async def time_us(work: Awaitable[object], count: int = 1) -> int:
     return round(1e6 * (time.perf_counter() - began_s) / count)
 
 
-async def fill(bench: Bench, topic: Any, count: int) -> None:
+async def create_topic(bench: Bench, name: str, **attributes: str) -> Topic:
+    return await topics.create(bench.engine, TopicName(ACCOUNT, name), {"FifoTopic": "true", **attributes}, {})
+
+
+async def subscribe(bench: Bench, topic: Topic) -> Topic:
+    """Subscribes a new queue, and returns the topic as it then is."""
+    queue = await bench.create(topic.name)
+    new = subscriptions.draft(bench.engine, topic, Caller(account=ACCOUNT), queue.arn, {"RawMessageDelivery": "true"})
+    return topic.with_subscription(await subscriptions.subscribe(bench.engine, topic, new))
+
+
+async def publish(bench: Bench, topic: Topic, dedup_id: str) -> str:
+    """Returns the message's id."""
+    compiled = await bench.engine.topics.find(topic.key)
+    assert compiled is not None
+    notification, origin = Notification(message=BODY, group="g", dedup_id=dedup_id), publishing.Origin(Mode.OPEN, "", "")
+    return (await publishing.publish(bench.engine, compiled, [notification], origin))[0].message_id
+
+
+async def fill(bench: Bench, topic: Topic, count: int) -> None:
     """Publishes one message, and stores copies of its entry until there are `count`."""
-    (first,) = await publish(bench, topic, BODY)
-    (entry,) = await entries.read(bench.engine, topic, [ids.parse(first.message_id) or 0])
+    first_id = await publish(bench, topic, "first")
+    (entry,) = await entries.read(bench.engine, topic, [ids.parse(first_id) or 0])
     for done in range(1, count, WRITTEN_AT_ONCE):
         copies = []
         for _ in range(min(WRITTEN_AT_ONCE, count - done)):
@@ -74,23 +94,26 @@ async def fill(bench: Bench, topic: Any, count: int) -> None:
     bench.clock.advance_ms(120_000)
 
 
-async def publish_all(bench: Bench, topic: Any) -> None:
+async def publish_all(bench: Bench, topic: Topic) -> None:
     for number in range(PUBLISHES):
-        await publish(bench, topic, f"{number}-{BODY}")
+        await publish(bench, topic, str(number))
 
 
-async def replay(bench: Bench, topic: Any, since_ms: int, count: int) -> None:
+async def replay(bench: Bench, topic: Topic, since_ms: int, count: int) -> None:
     """Replays to the end, or from the beginning until `count` messages are delivered."""
     handle = await replays.start(bench.engine, topic, topic.subscriptions[0], Span(since_ms, None, 0))
     mover = Mover(bench.engine, handle)
-    while await take_step(bench, mover) and not (since_ms == 0 and bench.engine.moves.get(handle).moved >= count):
-        pass
-    assert bench.engine.moves.get(handle).moved >= count
+    while (task := bench.engine.moves.get(handle)) and (since_ms or task.moved < count):
+        if (wait_ms := await mover.step()) is None:
+            break
+        bench.clock.advance_ms(wait_ms or 1)
+    assert task and task.moved >= count
 
 
 async def measure(home: Any, clock: ManualClock, size: int, replayed: int) -> table.Row:
     bench = await start(home, clock, 1)
-    plain, topic = await create_topic(bench, "plain.fifo"), await create_with_history(bench)
+    plain = await create_topic(bench, "plain.fifo")
+    topic = await create_topic(bench, "kept.fifo", ArchivePolicy='{"MessageRetentionPeriod": 1}')
     await fill(bench, topic, size)
     await home.close()
     began_s = time.perf_counter()
@@ -98,11 +121,9 @@ async def measure(home: Any, clock: ManualClock, size: int, replayed: int) -> ta
     row: table.Row = {"older entries": size, "start ms": round(1e3 * (time.perf_counter() - began_s))}
     row["first count µs"] = await time_us(upkeep.run_round(bench.engine), size)
     row["next round ms"] = await time_us(upkeep.run_round(bench.engine), 1_000)
-    await listen(bench, plain, "a.fifo")
-    await listen(bench, topic, "b.fifo")
+    plain, topic, count = await subscribe(bench, plain), await subscribe(bench, topic), min(size, replayed)
     row["publish µs"] = await time_us(publish_all(bench, plain), PUBLISHES)
     row["publish with history µs"] = await time_us(publish_all(bench, topic), PUBLISHES)
-    topic, count = await topics.find(bench.engine, topic.key), min(size, replayed)
     row["replay of the last minute µs"] = await time_us(
         replay(bench, topic, clock.now_ms() - 60_000, PUBLISHES), PUBLISHES
     )

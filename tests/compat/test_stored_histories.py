@@ -29,7 +29,9 @@ def replay(server, topic, queue, until_ms=None):
     create_queue(server, queue)
     subscribe(server, topic, queue, ReplayPolicy=write_policy(0, until_ms))
     wait_until(lambda: len(server.peek(queue, "ready")) >= len(MESSAGES))
-    return [[one["MessageId"], one["Message"]] for one in (json.loads(one["Body"]) for one in server.peek(queue, "ready"))]
+    return [
+        [one["MessageId"], one["Message"]] for one in (json.loads(one["Body"]) for one in server.peek(queue, "ready"))
+    ]
 
 
 def write_sample(server):

@@ -17,11 +17,10 @@ from cqs.service.history.rules import Span
 from cqs.service.message_rules import MessageInput
 from cqs.service.moves.runner import Mover
 from cqs.service.topics import topics
-from cqs.store.cassandra.repair_history import ask_one_replica
 from cqs.store.cassandra.store import CassandraStore
 from cqs.store.memory import MemoryStore
 from cqs.store.scans import StoreScans
-from tests.contract.cassandra.home import CassandraHome
+from tests.contract.cassandra.home import CassandraHome, ask
 from tests.contract.moves.site import open_site
 from tests.contract.postgres.home import PostgresHome
 from tests.contract.sqlite.home import SqliteHome
@@ -31,7 +30,7 @@ from tests.unit.service.history.replaying import create_with_history, finish_rep
 from tests.unit.service.topics.publishing import listen, publish, take_bodies
 
 both_kinds = pytest.mark.parametrize("suffix", ["", ".fifo"])
-SETTLED_MS = upkeep.SETTLED_MS + 1
+SETTLED_MS = upkeep.SETTLED_MS + 1_000
 
 
 def name_anew(suffix=""):
@@ -168,10 +167,9 @@ class RestartContract:
         async with serve(await home.open(), clock) as site:
             topic = await create_with_history(site.bench, name_anew(suffix), days=365)
             await publish(site.bench, topic, "a", "b")
-        await home.close()
         clock.advance_ms(300 * DAY_MS)
 
-        async with serve(await home.open(), clock) as site:
+        async with serve(await home.reopen(site.raw), clock) as site:
             bench = site.bench
             assert not await dormant_tags.settle(bench.engine, {}, is_open=True)
             assert await tend(site, topic) == (["a", "b"], 2)
@@ -216,6 +214,17 @@ class TestInMemory(HistoryContract):
         await finish_replays(bench)
 
         assert await take_bodies(bench, queue) == ["a"]
+
+    async def test_the_gauges_show_the_size(self, site):
+        topic = await create_with_history(site.bench, "news")
+        await publish(site.bench, topic, "a", "x" * 1_000)
+        await tend(site, topic, SETTLED_MS)
+        await site.shell.node.sample()
+
+        found = await site.shell.node.scrape()
+
+        assert found['cqs_topic_history_messages{topic="news"}'] == 2
+        assert 1_001 < found['cqs_topic_history_bytes{topic="news"}'] < 1_200
 
     async def test_a_clock_that_jumps_ahead_deletes_nothing(self, site):
         topic = await create_with_history(site.bench)
@@ -281,7 +290,7 @@ class TestOnCassandra(HistoryContract, RestartContract):
         await home.close()
 
     @both_kinds
-    async def test_a_row_outlives_the_longest_retention_also_if_it_is_stored_again(self, site, suffix):
+    async def test_a_row_outlives_the_longest_retention_also_if_it_is_stored_again(self, home, site, suffix):
         topic = await create_with_history(site.bench, name_anew(suffix))
         await publish(site.bench, topic, "a")
         site.bench.clock.advance_ms(DAY_MS)
@@ -289,7 +298,5 @@ class TestOnCassandra(HistoryContract, RestartContract):
 
         select = "SELECT TTL(body) FROM messages WHERE queue_id = %s AND row = %s"
         (stored,) = await list_stored(site, topic)
-        ((ttl_s,),) = await ask_one_replica(
-            site.raw.session, select, (topic.storage_id, ids.partition_of(stored.address))
-        )
+        ((ttl_s,),) = await ask(home.options, select, values=(topic.storage_id, ids.partition_of(stored.address)))
         assert ttl_s > 365 * 86_400

@@ -16,6 +16,7 @@ from msgspec.structs import replace
 from cqs.coherence.sequence_order import Batch, sort_by_sequence
 from cqs.model import ids
 from cqs.model.message import Attribute, Message
+from cqs.model.queue import Queue
 from cqs.model.topic import Notification, Topic
 from cqs.service.engine import Engine
 from cqs.service.topics.envelope import Envelope
@@ -110,6 +111,11 @@ async def create_queue(engine: Engine, compiled: CompiledTopic) -> None:
                     await engine.store.replace_checkpoint(IN_USE, "", "in use")
                     await engine.store.create(queue)
                 compiled.has_history_queue = True
+
+
+async def append(engine: Engine, history: Queue, new: Sequence[Message]) -> None:
+    """Stores entries durably."""
+    await engine.metrics.store.of("append").measure(engine.store.append(history, new))
 
 
 def find_start(engine: Engine, topic: Topic, since_ms: int = 0) -> int:

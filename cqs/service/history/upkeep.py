@@ -189,7 +189,7 @@ async def _delete(engine: Engine, topic: Topic, deleted: int, end: int) -> tuple
             end, is_checked = min(end, await _find_needed(engine, topic)), True
         places = [one for one in page if one.address < end]
         while batch := places[: entries.count_readable(places, DELETED_AT_ONCE)]:
-            await engine.store.delete(queue, [one.address for one in batch])
+            await engine.metrics.store.of("delete").measure(engine.store.delete(queue, [one.address for one in batch]))
             deleted, places = batch[-1].address + 1, places[len(batch) :]
             if engine.clock.monotonic_s() >= until_s:
                 return deleted, False

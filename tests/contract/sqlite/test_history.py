@@ -1,6 +1,5 @@
 """What a topic's history costs the start of SQLite, and what it does on a full disk."""
 
-
 import pytest
 
 from cqs.errors import StoreUnavailable
