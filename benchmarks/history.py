@@ -76,7 +76,10 @@ async def publish(bench: Bench, topic: Topic, dedup_id: str) -> str:
     """Returns the message's id."""
     compiled = await bench.engine.topics.find(topic.key)
     assert compiled is not None
-    notification, origin = Notification(message=BODY, group="g", dedup_id=dedup_id), publishing.Origin(Mode.OPEN, "", "")
+    notification, origin = (
+        Notification(message=BODY, group="g", dedup_id=dedup_id),
+        publishing.Origin(Mode.OPEN, "", ""),
+    )
     return (await publishing.publish(bench.engine, compiled, [notification], origin))[0].message_id
 
 
