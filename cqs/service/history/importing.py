@@ -104,7 +104,7 @@ async def store(engine: Engine, topic: Topic, imports: Sequence[ImportedEntry]) 
             if address not in stored
         ]:
             try:
-                await engine.store.append(queue, missing)
+                await entries.append(engine, queue, missing)
             except OutcomeUnknown as error:
                 if ADDRESS_TAKEN not in str(error):
                     raise

@@ -26,6 +26,7 @@ from cqs.util.failures import Failures
 from tests.support.cluster import two_nodes
 from tests.support.engine import make_bench
 from tests.unit.node.census import Journal, Watch
+from tests.unit.service.history.replaying import create_with_history
 
 
 @pytest.fixture
@@ -298,6 +299,15 @@ async def test_the_first_round_and_one_after_a_gap_record_all_queues(node, queue
     node.journal.dropped += 1
     await node.step()
     assert read_inventories(node) == [entries, entries]
+
+
+async def test_an_inventory_leaves_out_the_history_of_a_topic(node, queue):
+    history = await node.bench.store.create((await create_with_history(node.bench)).as_history())
+
+    await node.step()
+
+    [entries] = read_inventories(node)
+    assert (find_queue(entries, queue.uid), find_queue(entries, history.uid)) == ((0, 1), None)
 
 
 async def test_nothing_is_counted_while_the_store_fails_to_give_an_inventory(node, queue, monkeypatch):
