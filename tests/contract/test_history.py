@@ -87,7 +87,7 @@ class HistoryContract:
         bench, fifo = site.bench, {"group": "g", "dedup_id": "d"} if suffix else {}
         topic, now_ms = await create_with_history(bench, name_anew(suffix), days=365), bench.clock.now_ms()
         await publish(bench, topic, "new")
-        assert await tend(site, topic, SETTLED_MS) == (["new"], 1)
+        assert await tend(site, topic, DAY_MS) == (["new"], 1)
         firsts = [ids.text_of(ids.first_at(now_ms - 300 * DAY_MS) + (node << 45)) for node in (1, 2, 3)]
         imports = [
             importing.check(topic, MessageInput(one, **fifo), one, number if suffix else 0, "", now_ms)

@@ -144,7 +144,7 @@ def check_webhooks(stored: Catalogued, mode: Mode, hosts: AllowedHosts, now_ms: 
         problem = problems.find_problem(mode, topic, one, queues.get, now_ms)
         if not may_call(mode, topic, one):
             to_do = _TO_ALLOW[mode]
-        elif one.is_cancelled:
+        elif one.is_cancelled or problem == problems.PAUSED:  # `check_replays` reports that.
             continue
         elif one.is_pending:
             to_do = "let the receiver visit the SubscribeURL; `cqs topic subscribe` sends the request again"
