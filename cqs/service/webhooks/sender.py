@@ -36,7 +36,7 @@ from cqs.service.engine import Engine
 from cqs.service.message_rules import MessageInput
 from cqs.service.receive import Delivery, ReceiveRequest
 from cqs.service.topics import copy_queues, kept
-from cqs.service.topics.envelope import Envelope
+from cqs.service.topics.envelope import REPLAYED, Envelope
 from cqs.service.topics.fan_out import FanOut
 from cqs.service.topics.recipient import Recipient
 from cqs.service.topics.registry import CompiledTopic
@@ -360,6 +360,7 @@ class Sender:
             "x-amz-sns-topic-arn": topic.arn,
             **({} if is_first else {"x-amz-sns-subscription-arn": topic.build_arn(subscription)}),
             **({"x-amz-sns-rawdelivery": "true"} if heading.form is Form.RAW else {}),
+            **({"X-CQS-Replayed": "true"} if REPLAYED in message.attributes else {}),
             **({"X-Amzn-Trace-Id": message.trace_header} if message.trace_header else {}),
             "Content-Type": policy.find_effective(topic, subscription).content_type,
             "User-Agent": USER_AGENT,

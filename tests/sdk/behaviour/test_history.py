@@ -90,7 +90,7 @@ def test_webhook_catches_up_once_it_is_confirmed(sns, topic):
         sns.confirm_subscription(TopicArn=topic, Token=json.loads(receiver.confirmations[1].body)["Token"])
         members = json.loads(receiver.wait_for("/signed")[0].body)
 
-    assert (plain.body, plain.headers["x-amz-sns-message-id"]) == ("old", sent)
+    assert (plain.body, plain.headers["x-amz-sns-message-id"], plain.headers["X-CQS-Replayed"]) == ("old", sent, "true")
     assert (members.pop("Replayed"), members["MessageId"], members["Subject"]) == ("true", sent, "tea")
     verify(members)
 

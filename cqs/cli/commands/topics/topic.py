@@ -187,6 +187,8 @@ def subscribe(
     until the receiver confirms it, and repeating the command asks the receiver again. The subscription of an e-mail
     address always stays pending.
 
+    --since is for a new subscription. To send the history to an existing one, use `cqs topic replay`.
+
     To change a subscription's options, use the console or `aws sns set-subscription-attributes`.
     """
     if filter_on and policy is None:
