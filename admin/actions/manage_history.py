@@ -63,5 +63,5 @@ async def replay(context: RequestContext, form: Form) -> ActionResult:
 
 async def _find_to_change(context: RequestContext, tag_permission: str) -> Topic:
     """Returns the topic, if the viewer may make the call of the API that sets its history."""
-    is_fifo = (await find_topic(context)).topic.is_fifo
-    return (await find_topic(context, "SetTopicAttributes" if is_fifo else tag_permission)).topic
+    topic = (await find_topic(context, "SetTopicAttributes")).topic
+    return topic if topic.is_fifo else (await find_topic(context, tag_permission)).topic

@@ -14,7 +14,8 @@ from tests.console.desk import make_desk
 from tests.console.forms import read_form, read_problems
 from tests.console.hostile import PLAIN_TEXTS, let_through
 from tests.console.topic_helpers import EVENTS, OTHER, RAW, make_topic, write_policy
-from tests.support.engine import ACCOUNT
+from tests.support import subscribers
+from tests.support.engine import ACCOUNT, make_bench
 from tests.unit.service.history import replaying
 
 pytestmark = pytest.mark.slow
@@ -81,6 +82,34 @@ async def test_a_new_subscriber_gets_the_last_minutes(desk):
     assert list(read_problems(await desk.post(EVENTS, queue="other", last="an hour"))) == ["last"]
     await desk.post(f"{HISTORY}/end", typed="events")
     assert "no earlier messages" in (await desk.post(EVENTS, queue="other", last="1h")).words
+
+
+async def test_a_fifo_subscriber_catches_up(desk):
+    await desk.bench.create("orders.fifo")
+    await replaying.create_with_history(desk.bench, "events.fifo")
+    await desk.post(f"{EVENTS}.fifo/publish", body="early", group="g")
+    await desk.post(f"{EVENTS}.fifo", queue="orders.fifo", is_raw="1", last="1h")
+    assert "to orders.fifo running" in (await desk.get("/moves")).words
+    await replaying.finish_replays(desk.bench)
+
+    assert await bodies(desk, "orders.fifo") == ["early"]
+    assert "replay completed raw" in (await desk.get(f"{EVENTS}.fifo")).words
+
+
+async def test_a_replay_to_a_webhook_shows_no_password():
+    desk = await make_desk(bench=await make_bench(tuning=subscribers.LOOPBACK))
+    topic = await replaying.create_with_history(desk.bench, "events")
+    await publish(desk, "early")
+    await subscribers.subscribe(desk.bench.engine, topic, subscribers.URL)
+    path = f"{EVENTS}/replay?id={(await find(desk)).subscriptions[0].id}"
+
+    pages = [await desk.get(f"{path}&since=1h"), await desk.post(path, since="1h")]
+    await replaying.finish_replays(desk.bench)
+    pages.append(await desk.get("/moves"))
+
+    assert f"History of events to {subscribers.MASKED} done 1 of 1" in pages[-1].words
+    assert not any(subscribers.PASSWORD in one.text for one in pages)
+    await desk.client.close()
 
 
 async def test_a_replay_is_counted_first_and_takes_what_was_counted(desk):
@@ -188,12 +217,17 @@ async def test_only_who_may_subscribe_reads_and_only_the_account_stops_a_replay(
 
 async def test_the_policy_of_the_topic_applies():
     desk = await make_desk(about=About(mode="enforced"))
-    await desk.log_in_as_administrator()
-    topic = await make_topic(desk.bench.engine, "events", {"orders": RAW}, Policy=write_policy("Deny", "sns:Subscribe"))
+    await desk.add_user("olga", Role.OPERATOR)
+    await desk.log_in("olga")
+    policy = write_policy("Deny", ["sns:Subscribe", "sns:SetTopicAttributes"])
+    topic = await make_topic(desk.bench.engine, "events", {"orders": RAW}, Policy=policy)
     await topics.tag(desk.bench.engine, topic, {"cqs:history": "1d"})
     replay = f"{EVENTS}/replay?id={topic.subscriptions[0].id}"
 
     assert [(await desk.get(path)).status for path in (EVENTS, HISTORY, replay)] == [200, 403, 403]
     await desk.post(replay, since="1h")
     assert not list(desk.bench.engine.moves.active())
+    await desk.post(f"{HISTORY}/end", typed="events")
+    await desk.post(f"{HISTORY}/settings", retention="1m", is_deleting="1")
+    assert (await find(desk)).tags == {"cqs:history": "1d"}
     await desk.client.close()
