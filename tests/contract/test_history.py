@@ -1,7 +1,6 @@
 """A topic's history on every store: what it keeps through a restart, and what the upkeep counts and deletes."""
 
 import random
-from contextlib import asynccontextmanager
 
 import pytest
 from msgspec.structs import replace
@@ -12,16 +11,14 @@ from cqs.model.message import SEALED_BODY
 from cqs.model.topic import TopicName
 from cqs.service import dormant_tags, queues
 from cqs.service.export_messages import Cursor, Listing
-from cqs.service.history import entries, importing, replays, upkeep
+from cqs.service.history import importing, replays, upkeep
 from cqs.service.history.rules import Span
 from cqs.service.message_rules import MessageInput
 from cqs.service.moves.runner import Mover
 from cqs.service.topics import topics
-from cqs.store.cassandra.store import CassandraStore
 from cqs.store.memory import MemoryStore
-from cqs.store.scans import StoreScans
 from tests.contract.cassandra.home import CassandraHome, ask
-from tests.contract.moves.site import open_site
+from tests.contract.histories import list_stored, serve
 from tests.contract.postgres.home import PostgresHome
 from tests.contract.sqlite.home import SqliteHome
 from tests.support.engine import ACCOUNT
@@ -36,21 +33,6 @@ SETTLED_MS = upkeep.SETTLED_MS + 1_000
 def name_anew(suffix=""):
     """Several tests may share a store."""
     return f"t{random.getrandbits(48):x}{suffix}"
-
-
-@asynccontextmanager
-async def serve(store, clock):
-    scans = StoreScans()
-    if isinstance(store, CassandraStore):
-        scans = StoreScans(filter_confirmed=store.takeovers.certain, exhaustive_scan=store.scanner.scan_exhaustively)
-    async with open_site(store, clock, scans=scans) as site:
-        yield site
-
-
-async def list_stored(site, topic):
-    """Returns the entries as the store has them, expired or not."""
-    places = [one async for page in entries.scan(site.bench.engine, topic, 0, ids.END) for one in page]
-    return await site.raw.read(topic.as_history(), [one.address for one in places])
 
 
 async def tend(site, topic, after_ms=0):

@@ -8,7 +8,7 @@ import sqlite3
 import subprocess
 import tempfile
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import cast
 
@@ -162,3 +162,18 @@ def fill(filler: Path) -> None:
     with filler.open("wb", buffering=0) as file, suppress(OSError):
         while True:
             file.write(bytes(4_096))
+
+
+def count_bytes_read() -> int:
+    return int(Path("/proc/self/io").read_text().split()[1])
+
+
+def hide_messages_from_index(home: SqliteHome) -> None:
+    """Adds a later copy of each message to the table alone."""
+    with closing(sqlite3.connect(home.file, isolation_level=None)) as db:
+        (row,) = db.execute("SELECT * FROM sqlite_master WHERE name = 'messages_by_queue'")
+        db.executescript("PRAGMA writable_schema=ON; DELETE FROM sqlite_master WHERE name = 'messages_by_queue'")
+    home.ask("INSERT INTO messages SELECT id + (1 << 40), queue, tail, 0, 0, 0, grp, 0, meta, body FROM messages")
+    with closing(sqlite3.connect(home.file, isolation_level=None)) as db:
+        db.execute("PRAGMA writable_schema=ON")
+        db.execute("INSERT INTO sqlite_master VALUES (?, ?, ?, ?, ?)", row)

@@ -6,9 +6,8 @@ from cqs.errors import StoreUnavailable
 from cqs.model.history import DAY_MS
 from cqs.service.history import upkeep
 from cqs.store.sqlite.maintenance import Maintenance
-from tests.contract.sqlite.home import SqliteHome, fill, small_disk
-from tests.contract.sqlite.test_index import count_bytes_read, hide_messages_from_index
-from tests.contract.test_history import list_stored, serve
+from tests.contract.histories import list_stored, serve
+from tests.contract.sqlite.home import SqliteHome, count_bytes_read, fill, hide_messages_from_index, small_disk
 from tests.support.waiting import until
 from tests.unit.service.history.replaying import create_with_history
 from tests.unit.service.topics.publishing import publish

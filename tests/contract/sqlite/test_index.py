@@ -1,21 +1,14 @@
 """The index by queue: what concerns one queue costs only that queue's size, also in a file of an older version."""
 
-import sqlite3
-from contextlib import closing
 from itertools import pairwise
-from pathlib import Path
 
 import pytest
 from structlog.testing import capture_logs
 
 from cqs.errors import StoreUnavailable
 from cqs.store.sqlite import maintenance
-from tests.contract.sqlite.home import SqliteHome, fill, small_disk
+from tests.contract.sqlite.home import SqliteHome, count_bytes_read, fill, hide_messages_from_index, small_disk
 from tests.contract.store.home import addresses_of, find_oldest, held, purged
-
-
-def count_bytes_read():
-    return int(Path("/proc/self/io").read_text().split()[1])
 
 
 async def measure_small_queues(home, make, backlog, *, is_older):
@@ -89,17 +82,6 @@ async def test_an_older_file_on_a_full_disk_is_served_without_the_index(clock, m
         await home.close()
 
     assert any("not indexed" in log.get("reason", "") for log in logs)
-
-
-def hide_messages_from_index(home):
-    """Adds a later copy of each message to the table alone."""
-    with closing(sqlite3.connect(home.file, isolation_level=None)) as db:
-        (row,) = db.execute("SELECT * FROM sqlite_master WHERE name = 'messages_by_queue'")
-        db.executescript("PRAGMA writable_schema=ON; DELETE FROM sqlite_master WHERE name = 'messages_by_queue'")
-    home.ask("INSERT INTO messages SELECT id + (1 << 40), queue, tail, 0, 0, 0, grp, 0, meta, body FROM messages")
-    with closing(sqlite3.connect(home.file, isolation_level=None)) as db:
-        db.execute("PRAGMA writable_schema=ON")
-        db.execute("INSERT INTO sqlite_master VALUES (?, ?, ?, ?, ?)", row)
 
 
 async def test_a_message_that_the_index_lacks_is_damage(home, store, queue, make):
