@@ -8,7 +8,15 @@ from time import monotonic
 import click
 
 TERMINAL_EVERY_S, LOG_EVERY_S = 0.2, 5.0
+BAR_WIDTH = 20
 _ERASE = "\r\x1b[K"
+
+
+def draw_bar(done: int, total: int | None) -> str:
+    """Returns a bar to put before a text of progress. It is empty without a terminal, or without a total."""
+    if not total or not sys.stderr.isatty():
+        return ""
+    return f"[{'#' * (BAR_WIDTH * min(done, total) // total):-<{BAR_WIDTH}}] "
 
 
 @contextmanager

@@ -13,7 +13,7 @@ from cqs.cli.commands.message_counts import MessageCounts, count_messages
 from cqs.cli.commands.messages import selection
 from cqs.cli.commands.no_effect import warn_of_no_effect
 from cqs.cli.commands.pause_notice import warn_if_paused
-from cqs.cli.commands.progress import showing_progress
+from cqs.cli.commands.progress import draw_bar, showing_progress
 from cqs.cli.commands.server_command import Session, retrying_command
 from cqs.client import CallFailed
 from cqs.client.optional import optional_calls
@@ -214,8 +214,8 @@ def _wait(session: Session, source: str) -> dict[str, Any]:
     """Shows the progress of the newest task, and returns it when it has ended."""
     with showing_progress() as show:
         while (task := _list_tasks(session, source)[0])["Status"] in _ACTIVE:
-            moved, total = task["ApproximateNumberOfMessagesMoved"], task.get(_TOTAL, "?")
-            show(f"moved {moved} of {total}")
+            moved, total = task["ApproximateNumberOfMessagesMoved"], task.get(_TOTAL)
+            show(f"{draw_bar(moved, total)}moved {moved} of {'?' if total is None else total}")
             time.sleep(POLL_S)
     return task
 

@@ -2,7 +2,7 @@
 
 import json
 from collections.abc import Iterator, Mapping
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from typing import Any
 
 import click
@@ -15,9 +15,10 @@ from cqs.cli.commands.topics.subscribers import find_subscription
 from cqs.cli.transfer.topic_calls import find_topic, read_tags
 from cqs.client import CallFailed, Client
 from cqs.client.optional import optional_calls
-from cqs.model.history import ARCHIVE_POLICY, DAY_MS, HISTORY_TAG, RETENTION_DAYS_MAX
+from cqs.model.history import ARCHIVE_POLICY, DAY_MS, HISTORY_TAG, REPLAY_STATUS, RETENTION_DAYS_MAX
 from cqs.model.limits import MOVE_RATE_MAX
 from cqs.service.history.rules import RATE, TAG_MS_MIN, read_archive_policy
+from cqs.service.moves.table import RUNNING_ALREADY
 from cqs.service.topics.envelope import format_time
 from cqs.util.duration import parse_duration_ms
 from cqs.util.moment import EXAMPLES, write_moment
@@ -105,12 +106,23 @@ def replay(
     """
     arn = find_subscription(session.client, topic, subscriber)
     if is_listing or is_cancelling:
+        is_leaving_gap = is_cancelling and _is_catching_up(session.client, arn)
         redrive.manage(session, arn, ("since", "until"), is_dry, is_waiting, is_listing, is_cancelling)
+        if is_cancelling and not is_listing:
+            session.warn("the number counts the messages that were replayed; they stay with the subscriber")
+        if is_leaving_gap:
+            session.warn("the subscriber had not caught up, so it has a gap; fill it with `cqs topic replay --since`")
         return
     if given["since"] is None:
         raise click.UsageError("say with --since where the replay begins, such as --since 1h")
     members: dict[str, Any] = {**selection.read_times(session, given), "SubscriptionArn": arn, RATE: rate}
-    answer = session.client.call("ReplayHistory", DryRun=is_dry, **members)
+    try:
+        with hinting_at_history(topic):
+            answer = session.client.call("ReplayHistory", DryRun=is_dry, **members)
+    except CallFailed as error:
+        if RUNNING_ALREADY in str(error):
+            raise error.hinted("--list shows this subscriber's task, and --cancel stops it") from error
+        raise
     if is_dry:
         warn_of_no_effect("with --dry-run", "rate", "is_waiting")
         rest = "" if answer["Complete"] else f" out of the first {answer['Scanned']:,}; the rest was not counted"
@@ -119,6 +131,18 @@ def replay(
         redrive.follow(session, arn)
     else:
         session.report(answer, answer["TaskHandle"])
+        session.warn("the replay runs in the background; --list shows its progress, and --cancel stops it")
+
+
+@contextmanager
+def hinting_at_history(topic: str) -> Iterator[None]:
+    """Adds the command that turns a history on to an error which says that the topic keeps none."""
+    try:
+        yield
+    except CallFailed as error:
+        if "keeps no history" in str(error):
+            raise error.hinted(f"`cqs topic set {topic} --history 7d` does that, for messages from now on") from error
+        raise
 
 
 def choose_history(name: str, retention: str) -> tuple[dict[str, str], dict[str, str]]:
@@ -158,6 +182,13 @@ def summarize(found: Mapping[str, int]) -> str:
     return f"{retention_s // unit_s}{unit}, about {messages} and {counted(size, 'byte')}"
 
 
+def _is_catching_up(client: Client, arn: str) -> bool:
+    with suppress(CallFailed), optional_calls():
+        attributes = client.call_sns("GetSubscriptionAttributes", SubscriptionArn=arn)["Attributes"]
+        return attributes.get(REPLAY_STATUS) in ("Pending", "In progress")
+    return False
+
+
 def _read_retention_ms(client: Client, arn: str) -> int:
     """Returns how long the topic keeps its messages now, or 0 if it keeps none."""
     attributes = client.call_sns("GetTopicAttributes", TopicArn=arn)["Attributes"]
@@ -172,6 +203,7 @@ def _search(client: Client, arn: str, count: int, members: Mapping[str, Any]) ->
     token = None
     while count > 0 and token != "":
         size = min(selection.PAGE_MAX, count)
-        page = client.call("PeekHistory", TopicArn=arn, MaxResults=size, NextToken=token, **members)
+        with hinting_at_history(arn.rpartition(":")[2]):
+            page = client.call("PeekHistory", TopicArn=arn, MaxResults=size, NextToken=token, **members)
         yield from page["Messages"]
         count, token = count - len(page["Messages"]), page.get("NextToken", "")

@@ -228,14 +228,15 @@ def subscribe(
     if is_allowing and since is not None:  # The replay begins at once, and fails if the queue refuses it.
         allow()
     try:
-        answer = client.call_sns(
-            "Subscribe",
-            TopicArn=arn,
-            Protocol=protocol,
-            Endpoint=endpoint,
-            Attributes=attributes,
-            ReturnSubscriptionArn="true",
-        )
+        with history.hinting_at_history(topic):
+            answer = client.call_sns(
+                "Subscribe",
+                TopicArn=arn,
+                Protocol=protocol,
+                Endpoint=endpoint,
+                Attributes=attributes,
+                ReturnSubscriptionArn="true",
+            )
     except CallFailed as error:
         if SUBSCRIPTION_EXISTS in str(error) and since is not None:
             raise error.hinted("`cqs topic replay` sends the history to an existing subscriber") from error

@@ -156,6 +156,13 @@ async def test_waiting_for_a_redrive_shows_progress(shell: Shell, monkeypatch: p
     assert (result.stdout, result.stderr) == ("", "cqs: 2 messages to move\nmoved 0 of 2\n")
 
 
+@pytest.mark.parametrize(("done", "total", "filled"), [(0, 8, 0), (2, 8, 5), (9, 8, 20), (0, 0, None), (3, None, None)])
+def test_bar_is_drawn_on_a_terminal_if_the_total_is_known(monkeypatch, done, total, filled):
+    monkeypatch.setattr(sys.stderr, "isatty", lambda: True)
+
+    assert progress.draw_bar(done, total) == ("" if filled is None else f"[{'#' * filled}{'-' * (20 - filled)}] ")
+
+
 @pytest.mark.parametrize(("is_terminal", "expected"), [(False, "0\n5\n"), (True, "\r0\r\r1\r\r5\r\r")])
 def test_progress_is_rewritten_on_a_terminal_and_rare_in_a_log(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, is_terminal: bool, expected: str

@@ -71,7 +71,26 @@ async def test_replay_is_listed_and_cancelled(shell):
 
     (task,) = await shell.json("topic", "replay", "t", "orders", "--list")
     assert (task["TaskHandle"], task["MaxNumberOfMessagesPerSecond"]) == (handle, 1)
+    second = await shell.run("topic", "replay", "t", "orders", "--since", "2000-01-01")
+    assert "--cancel stops it" in str(second.exception)
     assert "CANCELLING" in await topic(shell, "replay", "t", "orders", "--cancel", "--list")
+
+
+async def test_cancelled_catch_up_is_said_to_leave_a_gap(shell):
+    await shell.text("create", "late")
+    await topic(shell, "subscribe", "t", "late", "--since", "2000-01-01", "--rate", "1")
+    await topic(shell, "replay", "t", "orders", "--since", "2000-01-01", "--rate", "1")
+
+    assert "has a gap" not in (await shell.run("topic", "replay", "t", "orders", "--cancel")).stderr
+    assert "has a gap" in (await shell.run("topic", "replay", "t", "late", "--cancel")).stderr
+
+
+@pytest.mark.parametrize("words", ["search t", "replay t orders --since 2000-01-01", "subscribe t late --since 1h"])
+async def test_missing_history_is_explained_with_its_command(shell, words):
+    await topic(shell, "set", "t", "--history", "off", "--yes")
+    await shell.text("create", "late")
+
+    assert "`cqs topic set t --history 7d`" in str((await shell.run("topic", *words.split())).exception)
 
 
 @pytest.mark.parametrize(
