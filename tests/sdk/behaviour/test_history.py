@@ -7,13 +7,14 @@ import sys
 import pytest
 
 from cqs.client import Client
+from tests.sdk.behaviour.signatures import verify
 from tests.sdk.behaviour.talk import arn, bodies, receive_all, refused
-from tests.sdk.behaviour.test_webhooks import RAW, verify
 from tests.support.receiver import Receiver
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
+RAW = {"RawMessageDelivery": "true"}
 RED = {"colour": {"DataType": "String", "StringValue": "red"}}
 
 

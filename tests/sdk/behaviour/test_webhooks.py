@@ -2,16 +2,14 @@
 
 import itertools
 import json
-from base64 import b64decode, b64encode
+from base64 import b64encode
 from unittest.mock import ANY
 from urllib.request import urlopen
 
 import pytest
-from cryptography import x509
-from cryptography.hazmat.primitives import hashes
-from cryptography.hazmat.primitives.asymmetric.padding import PKCS1v15
 
 from cqs.client import Client
+from tests.sdk.behaviour.signatures import verify
 from tests.sdk.behaviour.talk import arn, bodies, receive_all, receive_one, refused
 from tests.support.receiver import HANG, HANG_UP, Receiver
 from tests.support.waiting import wait_until
@@ -53,15 +51,6 @@ def call(server):
     client = Client(server.url)
     yield client.call
     client.close()
-
-
-def verify(members):
-    """As the developer guide says."""
-    names = sorted(members.keys() - {"Signature", "SignatureVersion", "SigningCertURL", "UnsubscribeURL"})
-    with urlopen(members["SigningCertURL"]) as answer:
-        key = x509.load_pem_x509_certificate(answer.read()).public_key()
-    text = "".join(f"{name}\n{members[name]}\n" for name in names)
-    key.verify(b64decode(members["Signature"]), text.encode(), PKCS1v15(), hashes.SHA1())
 
 
 def test_a_receiver_gets_only_what_is_published_after_it_has_confirmed(sns, new_topic, receiver):

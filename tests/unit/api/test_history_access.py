@@ -8,8 +8,7 @@ from cqs.model.identity import Mode
 from tests.unit.api.restricted_shop import ARN, Shop, allow, deny
 from tests.unit.api.restricted_shop import TOPIC as SHOPS_TOPIC
 from tests.unit.api.signed_world import members
-from tests.unit.api.test_topic_access import SNS, make_accounts, state
-from tests.unit.api.topic_accounts import DENIED, TOPIC
+from tests.unit.api.topic_accounts import DENIED, SNS, TOPIC, make_accounts, state
 from tests.unit.auth.auth_node import THEIRS
 
 WEEK = [{"Key": "cqs:history", "Value": "7d"}]

@@ -8,27 +8,24 @@ from cqs.api import operations
 from cqs.model.identity import Mode
 from tests.protocol.world import FORM
 from tests.support.moves import finish_awaited_tasks
-from tests.unit.api.signed_world import make_signed_world
-from tests.unit.api.topic_accounts import BOBS_TOPIC, DENIED, GUARDED, TOPIC, Accounts, arn_of
+from tests.unit.api.topic_accounts import (
+    BOBS_TOPIC,
+    DENIED,
+    GUARDED,
+    SNS,
+    TOPIC,
+    arn_of,
+    make_accounts,
+    state,
+)
 from tests.unit.auth.auth_node import OURS, THEIRS
 
-SNS = {"Service": "sns.amazonaws.com"}
 ON_NO_TOPIC = {"CreateTopic", "ListTopics", "ListSubscriptions"}
 both_modes = pytest.mark.parametrize("mode", [Mode.SIGNED, Mode.ENFORCED])
 
 
 def redrive_to(queue):
     return json.dumps({"deadLetterTargetArn": arn_of(queue)})
-
-
-def state(principal, effect="Allow", action="sqs:SendMessage", **condition):
-    return {"Effect": effect, "Principal": principal, "Action": action, "Resource": "*", "Condition": condition}
-
-
-async def make_accounts(mode=Mode.ENFORCED):
-    accounts = Accounts(await make_signed_world(mode))
-    assert (await accounts.call("alice", "CreateTopic", Name="events"))["TopicArn"] == TOPIC
-    return accounts
 
 
 @both_modes

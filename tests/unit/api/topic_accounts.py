@@ -4,13 +4,15 @@ import json
 from urllib.parse import urlencode
 
 from cqs.api import operations
+from cqs.model.identity import Mode
 from tests.protocol.world import FORM
-from tests.unit.api.signed_world import members
+from tests.unit.api.signed_world import make_signed_world, members
 from tests.unit.api.sns_wire import build_form, parse_reply
 from tests.unit.auth.auth_node import OURS, THEIRS
 
 TOPIC, BOBS_TOPIC = f"arn:aws:sns:us-east-1:{OURS}:events", f"arn:aws:sns:us-east-1:{THEIRS}:events"
 QUEUES = {"orders": ("alice", OURS), "dead": ("alice", OURS), "bobs": ("bob", THEIRS)}
+SNS = {"Service": "sns.amazonaws.com"}
 DENIED = "AuthorizationError"
 GUARDED = operations.SNS_BY_NAME.keys() - {"ConfirmSubscription"}
 """That one needs only its token: see tests/integration/test_webhook_access.py."""
@@ -92,3 +94,13 @@ class Accounts:
     async def _call_queue(self, queue, action, **given):
         user, account = QUEUES[queue]
         return members(await self.world.call(user, action, QueueUrl=f"/{account}/{queue}", **given))
+
+
+def state(principal, effect="Allow", action="sqs:SendMessage", **condition):
+    return {"Effect": effect, "Principal": principal, "Action": action, "Resource": "*", "Condition": condition}
+
+
+async def make_accounts(mode=Mode.ENFORCED):
+    accounts = Accounts(await make_signed_world(mode))
+    assert (await accounts.call("alice", "CreateTopic", Name="events"))["TopicArn"] == TOPIC
+    return accounts
