@@ -11,7 +11,7 @@ from cqs.model.message import SEALED_BODY
 from cqs.model.topic import TopicName
 from cqs.service import dormant_tags, queues
 from cqs.service.export_messages import Cursor, Listing
-from cqs.service.history import importing, replays, upkeep
+from cqs.service.history import entries, importing, replays, upkeep
 from cqs.service.history.rules import Span
 from cqs.service.message_rules import MessageInput
 from cqs.service.moves.runner import Mover
@@ -27,7 +27,7 @@ from tests.unit.service.history.replaying import create_with_history, finish_rep
 from tests.unit.service.topics.publishing import listen, publish, take_bodies
 
 both_kinds = pytest.mark.parametrize("suffix", ["", ".fifo"])
-SETTLED_MS = upkeep.SETTLED_MS + 1_000
+SETTLED_MS = entries.SETTLED_MS + 1_000
 
 
 def name_anew(suffix=""):

@@ -28,6 +28,8 @@ DETAILS = "AWS.cqs.publish"
 """The name of an entry's last attribute, which holds its `Details`. No publisher may use a name with this prefix."""
 IN_USE = "histories"
 """The name of a checkpoint that exists once the store has had a history."""
+SETTLED_MS = 30_000
+"""How long after the time in its address an entry is taken to be stored, whichever node's clock gave that time."""
 READ_COUNT_MAX, READ_BYTES_MAX = 100, 4 << 20
 """The limits of the entries that are read together."""
 
@@ -113,8 +115,13 @@ async def create_queue(engine: Engine, compiled: CompiledTopic) -> None:
                 compiled.has_history_queue = True
 
 
-async def append(engine: Engine, history: Queue, new: Sequence[Message]) -> None:
-    """Stores entries durably."""
+async def append(engine: Engine, history: Queue, new: Sequence[Message], *, is_retry: bool = False) -> None:
+    """Stores entries durably. A retry leaves alone those that are there: its bytes may differ, and Cassandra would
+    merge the checksum of one attempt with the contents of the other."""
+    if is_retry:
+        stored = await engine.store.filter_stored(history, [one.address for one in new])
+        if not (new := [one for one in new if one.address not in stored]):
+            return
     await engine.metrics.store.of("append").measure(engine.store.append(history, new))
 
 

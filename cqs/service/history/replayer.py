@@ -36,9 +36,11 @@ MARGIN_MS, CLUSTER_MARGIN_MS = 100, 1_000
 JOIN_MS_MAX = 2_000
 """Publishes wait while a subscription joins, so it joins only when it lags by at most this much beyond the margin."""
 FULL_POLL_MS = 500
-"""How often a replay looks whether a queue with a length limit has room."""
+"""How often a replay looks whether a queue with a length limit has room, or a range that has not ended has more."""
 COUNT_S_MAX = 2.0
 """How long a replay counts its entries before it begins. If that is not enough, its total stays unknown."""
+END_WAIT_MS_MAX = 5_000
+"""How long a replay waits for its range of time to end. If that ends later, the replay follows the publishes."""
 
 
 class Progress(NamedTuple):
@@ -104,15 +106,13 @@ class Replayer:
             return Progress()
         if catching_up and not self._is_final:
             return await self._move_horizon(topic, subscription, catching_up)
-        return Progress(0, MoveStatus.COMPLETED)
+        return Progress(0, MoveStatus.COMPLETED) if self._is_final else Progress(FULL_POLL_MS)
 
     async def _begin(self, topic: Topic) -> Progress:
-        """Waits until the range of time is over, and then fixes its start and counts its entries."""
-        engine, scope = self.engine, self._scope
-        if scope.until_ms is not None:
-            left_ms = scope.until_ms + self._margin_ms + engine.cluster.skew_ms - engine.clock.now_ms()
-            if left_ms > 0:
-                return Progress(min(left_ms, FULL_POLL_MS))
+        """Fixes the start of the range of time, and counts its entries if it is over or will soon be."""
+        engine, scope, left_ms = self.engine, self._scope, self._measure_left_ms()
+        if 0 < left_ms <= END_WAIT_MS_MAX:
+            return Progress(min(left_ms, FULL_POLL_MS))
         start, until_s = entries.find_start(engine, topic, scope.since_ms), engine.clock.monotonic_s() + COUNT_S_MAX
         count: int | None = None
         counted, cutoff = 0, self._read_cutoff()
@@ -121,13 +121,18 @@ class Replayer:
             if engine.clock.monotonic_s() >= until_s:
                 break
         else:
-            count = counted
+            count = None if left_ms else counted
         await self._save(replace(scope, start_id=ids.text_of(start), count=count))
         return Progress()
 
     @property
     def _margin_ms(self) -> int:
         return MARGIN_MS if self.engine.cluster.is_standalone else CLUSTER_MARGIN_MS
+
+    def _measure_left_ms(self) -> int:
+        """Returns for how long entries may still be stored before the ending point; 0 if there is none."""
+        engine, until_ms = self.engine, self._scope.until_ms
+        return max(0, until_ms + self._margin_ms + engine.cluster.skew_ms - engine.clock.now_ms()) if until_ms else 0
 
     def _read_cutoff(self) -> Cutoff:
         """Returns the end of the range of time. For a subscription that catches up, that is the present."""
@@ -151,9 +156,12 @@ class Replayer:
         cutoff = self._read_cutoff()
         if self._pages is None:
             start, last = self._read_position()
-            self._is_final = is_final = catching_up is None or catching_up.stage is Stage.JOINING
-            end = ids.first_at(catching_up.horizon_ms) if catching_up and not is_final else cutoff.end
-            self._pages = entries.scan_in_order(self.engine, topic, start, end, last, is_final=is_final)
+            end, self._is_final = cutoff.end, True
+            if catching_up and catching_up.stage is not Stage.JOINING:
+                end, self._is_final = ids.first_at(catching_up.horizon_ms), False
+            elif self._measure_left_ms():
+                end, self._is_final = ids.first_at(max(0, self.engine.clock.now_ms() - entries.SETTLED_MS)), False
+            self._pages = entries.scan_in_order(self.engine, topic, start, end, last, is_final=self._is_final)
         if (page := await anext(self._pages, None)) is None:
             self._pages = None
             return False

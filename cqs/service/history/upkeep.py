@@ -38,8 +38,6 @@ from cqs.util.failures import isolate, report_progress
 from cqs.util.loops import Loop, Sleep
 
 PERIOD_S, BUSY_PERIOD_S = 60.0, 5.0
-SETTLED_MS = 30_000
-"""How long after the time in its address an entry is taken to be stored, whichever node's clock gave that time."""
 TURN_S, READ_S = 5.0, 0.5
 """How long a round counts, and then deletes, in one history; and how long `read_size` counts."""
 DELETED_AT_ONCE = 500
@@ -125,7 +123,7 @@ async def _take_turn(engine: Engine, key: QueueName, sizes: dict[TopicName, tupl
     """Tends one history, and adds its size to `sizes`. A history's queue is created after its topic, so one without a
     topic is left over. But another data centre's topic may arrive here after its queue."""
     expiry = engine.coherence.expiry
-    settled_ms = await expiry.read_earlier_clock_ms() - expiry.guard.read().ahead_ms - SETTLED_MS
+    settled_ms = await expiry.read_earlier_clock_ms() - expiry.guard.read().ahead_ms - entries.SETTLED_MS
     if (queue := await engine.store.find(key)) is None:
         return True
     topic = await engine.store.read_topic(TopicName(queue.tags["account"], queue.tags["topic"]))

@@ -177,7 +177,7 @@ async def _serve(engine: Engine, compiled: CompiledTopic, calls: Sequence[_Call]
                 addresses[number] = await retries.find_address(engine, compiled.topic, one) or addresses[number]
             await _fan_out(engine, compiled, calls, [Claim(address, 0, True) for address in addresses])
             if compiled.history and (stored := _build_entries(compiled, envelopes, addresses)):
-                await entries.append(engine, compiled.history, stored)
+                await entries.append(engine, compiled.history, stored, is_retry=calls[0].is_retry)
                 await catch_up.complete(engine, compiled, stored, ())
     except CqsError as error:
         for call in calls:

@@ -7,9 +7,11 @@ import random
 import pytest
 
 from cqs.errors import CqsError, InvalidParameter, InvalidState, OutcomeUnknown, StoreUnavailable
+from cqs.model.history import DAY_MS
+from cqs.model.invocation import KEY_BYTES, Invocation
 from cqs.model.message import Attribute
 from cqs.model.topic import Notification
-from cqs.service.history import replays
+from cqs.service.history import replays, upkeep
 from cqs.service.history.rules import Span
 from cqs.service.moves import tasks
 from cqs.service.moves.runner import Mover
@@ -214,3 +216,38 @@ async def test_a_subscriber_that_joins_during_slow_and_failing_publishes_misses_
     for group in groups:
         own, expected = [one for one in bodies if one[0] == group], [f"{group}{number}" for number in range(40)]
         assert (own if suffix else sorted(set(own), key=expected.index)) == expected
+
+
+@both_kinds
+async def test_a_replay_that_ends_in_the_future_delivers_its_messages_before_they_expire(bench, suffix):
+    topic = await create_with_history(bench, f"news{suffix}")
+    await publish(bench, topic, "old")
+    policy = write_policy(until_ms=bench.clock.now_ms() + 3 * DAY_MS)
+    queue = await listen(bench, topic, f"a{suffix}", ReplayPolicy=policy)
+    mover, got = Mover(bench.engine, bench.engine.moves.active()[0].handle), []
+    for body in ("first", "second", "third", "late"):
+        for _ in range(10):
+            await take_step(bench, mover)
+        await publish(bench, topic, body)
+        bench.clock.advance_ms(DAY_MS)
+        await upkeep.run_round(bench.engine)
+        got += await take_bodies(bench, queue)
+
+    assert got == ["old", "first", "second", "third"]
+    assert replays.describe_status(await find_subscription(bench, topic)) == "Completed"
+
+
+async def test_a_retried_publish_does_not_write_its_entry_again(bench, monkeypatch):
+    topic = await create_with_history(bench, "news")
+    await listen(bench, topic, "a")
+    append, written = bench.engine.store.append, []
+
+    async def note(queue, messages):
+        written.extend(one.message_id for one in messages if queue.is_history)
+        await append(queue, messages)
+
+    monkeypatch.setattr(bench.engine.store, "append", note)
+    for attempt in (1, 2):
+        (published,) = await publish(bench, topic, "m", invocation=Invocation(bytes(KEY_BYTES), attempt))
+
+    assert written == [published.message_id]

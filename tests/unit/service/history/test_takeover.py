@@ -1,5 +1,7 @@
 """What a replay does after a step has failed, or another node has run it."""
 
+import asyncio
+
 import pytest
 from msgspec.structs import replace
 
@@ -74,3 +76,22 @@ async def test_a_new_leader_goes_on_from_the_stored_position_even_if_it_knew_a_l
     await runner._begin(bench.engine, handle)
 
     assert bench.engine.moves.get(handle) == task
+
+
+async def test_a_publish_that_waits_for_a_subscriber_to_join_is_delivered_once_after_a_takeover(bench):
+    topic, queue, handle = await begin(bench, ["old"])
+    mover = Mover(bench.engine, handle)
+    while (await topics.find(bench.engine, topic.key)).subscriptions[0].replay.stage is Stage.READING:
+        await take_step(bench, mover)
+    waiting = asyncio.create_task(publish(bench, topic, "waiting"))
+    for _ in range(20):
+        await asyncio.sleep(0)
+    assert not waiting.done()
+
+    await runner._begin(bench.engine, handle)
+    await finish_replays(bench)
+    bench.clock.advance_ms(1_000)
+    await waiting
+    await publish(bench, topic, "new")
+
+    assert await take_bodies(bench, queue) == ["old", "waiting", "new"]
