@@ -212,9 +212,14 @@ class Topic(msgspec.Struct, frozen=True, kw_only=True):
         )
 
     @property
+    def replays(self) -> list[Replay]:
+        """The replays of its subscriptions."""
+        return list(filter(None, map(attrgetter("replay"), self.subscriptions)))
+
+    @property
     def last_joined_ms(self) -> int:
         """The highest `Replay.joined_ms` of its subscriptions, or 0."""
-        return max((one.replay.joined_ms for one in self.subscriptions if one.replay), default=0)
+        return max((one.joined_ms for one in self.replays), default=0)
 
     def list_unsubscribes(self, now_ms: int) -> dict[int, int]:
         """Returns those of `unsubscribes` that SubscriptionsDeleted still counts."""

@@ -61,7 +61,7 @@ _topics, _subscriptions = Definitions(Topic, _decode_topic), Definitions(Subscri
 
 def encode(topic: Topic) -> str:
     """Returns the topic's JSON, without its subscriptions."""
-    bare, is_plain = replace(topic, subscriptions=()), not (topic.history or any(s.replay for s in topic.subscriptions))
+    bare, is_plain = replace(topic, subscriptions=()), not (topic.history or topic.replays)
     return msgspec.json.encode(bare if is_plain else _WrappedTopic(HISTORIES.format, bare)).decode()
 
 

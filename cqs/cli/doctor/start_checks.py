@@ -152,7 +152,7 @@ def _assume_history(wanted: DeclaredTopic, topics: Sequence[Topic] | None) -> De
     """Returns the declared topic with a history, if the file says nothing of that and a client may have given it one.
     Its ReplayPolicy is then no error."""
     same = (one for one in topics or () if (one.account, one.name) == (wanted.account, wanted.name))
-    may_have = topics is None or any(one.history or any(sub.replay for sub in one.subscriptions) for one in same)
+    may_have = topics is None or any(one.history or one.replays for one in same)
     if not may_have or not any(REPLAY_POLICY in one.attributes for one in wanted.subscriptions):
         return wanted
     if wanted.name.endswith(".fifo"):

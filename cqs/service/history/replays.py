@@ -37,7 +37,7 @@ def describe_status(subscription: Subscription) -> str:
 
 async def start_missing(engine: Engine, topic: Topic) -> None:
     """Starts the task of each active replay of the topic's subscriptions that has none."""
-    for one in topic.subscriptions:
+    for one in topic.subscriptions if topic.replays else ():
         if one.replay and one.replay.is_active:
             handle = handles.write(one.replay.id, topic.build_arn(one))
             if engine.moves.get(handle) is None:

@@ -51,9 +51,7 @@ class CompiledTopic:
         self.has_history_queue = False
         """Whether the catalogue is known to have `history`."""
         self.joined_ms = topic.last_joined_ms
-        self.is_catching_up = any(
-            one.replay.is_active and not one.replay.joined_ms for one in topic.subscriptions if one.replay
-        )
+        self.is_catching_up = any(one.is_active and not one.joined_ms for one in topic.replays)
 
 
 @dataclass(slots=True)

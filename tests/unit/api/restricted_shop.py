@@ -100,7 +100,7 @@ class Shop:
         names = [
             one.encode_name
             for one in msgspec.structs.fields(shape)
-            if one.required or one.name in ("queue_url", "topic_arn")
+            if one.required or one.name == ("topic_arn" if service == "sns" else "queue_url")
         ]
         given = {name: known[name] for name in names}
         return given | {

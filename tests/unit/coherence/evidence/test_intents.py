@@ -28,6 +28,7 @@ WRITERS = {
     "queue_update._save",
     "queue_update._drop",
     "originals.complete",  # It only copies a stored message to more replicas.
+    *("entries.append", "upkeep._delete", "upkeep.discard"),  # No journal or audit has a topic's history.
 }
 
 

@@ -19,7 +19,7 @@ from tests.support.engine import ACCOUNT, make_bench
 def test_known_tags_are_those_that_the_source_names():
     source = "".join(path.read_text("utf-8") for path in Path(cqs.__file__).parent.rglob("*.py"))
 
-    assert set(re.findall(r'(?<!b)"cqs:([a-z-]+)"', source)) == set(KNOWN)
+    assert set(re.findall(r'(?<!b)"cqs:([a-z-]+)"', source)) == {*KNOWN, "history"}  # That one is for topics.
     assert describe_unknown_tags(["team", "cqs-move:1f", *(f"cqs:{name}" for name in KNOWN)]) == []
 
 
