@@ -151,6 +151,10 @@ HISTORIES = Feature(
 UNSUBSCRIBES = Feature(
     "unsubscribes", "SubscriptionsDeleted needs", 1, False, ("Topic.unsubscribes",), is_guarded=False
 )
+TRUSTS = Feature(
+    "trusts", "Users that trust an issuer of tokens need", 1, False,
+    ("User.trusts", "Trust.issuer", "Trust.audience", "Trust.subjects"),
+)  # fmt: skip
 
 FEATURES = tuple(one for one in list(globals().values()) if isinstance(one, Feature))
 NAMES = tuple(one.name for one in FEATURES)

@@ -10,8 +10,11 @@ are immutable. `version` counts their changes and makes writes conditional, so t
 """
 
 import re
+from collections.abc import Collection
 from enum import StrEnum
+from fnmatch import fnmatchcase
 from functools import cached_property
+from glob import escape
 
 import msgspec
 
@@ -59,6 +62,21 @@ class EndedSession(msgspec.Struct, frozen=True):
     until_ms: int
 
 
+class Trust(msgspec.Struct, frozen=True, kw_only=True):
+    """Names the OpenID Connect tokens whose holders may act as a user. Such a user is what AWS calls a role."""
+
+    issuer: str
+    audience: str
+    subjects: tuple[str, ...]
+    """Patterns, in which `*` stands for any text. Only `*` alone admits every subject of the issuer."""
+
+    def admits(self, issuer: str, audiences: Collection[str], subject: str) -> bool:
+        """Returns whether a valid token with these claims is trusted."""
+        if issuer != self.issuer or self.audience not in audiences:
+            return False
+        return any(fnmatchcase(subject, "*".join(map(escape, one.split("*")))) for one in self.subjects)
+
+
 class User(msgspec.Struct, frozen=True, kw_only=True):
     """A user is a person or program that belongs to an account."""
 
@@ -79,6 +97,8 @@ class User(msgspec.Struct, frozen=True, kw_only=True):
     policy: str = ""
     """The policy that restricts the user's keys (`cqs.auth.policy.identity`), or "" if only the role does. A user with
     a policy is no administrator and has no password."""
+    trusts: tuple[Trust, ...] = ()
+    """Whose tokens get temporary credentials of this user."""
 
     @property
     def arn(self) -> str:
@@ -215,6 +235,8 @@ class Caller(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     """The name of a service that calls on its own behalf; it has no account."""
     policy: str = ""
     """The user's own policy, or "" if it has none."""
+    subject: str = ""
+    """With temporary credentials, the subject of the token for which they were issued."""
 
     @property
     def arn(self) -> str:
