@@ -21,7 +21,7 @@ from cqs.auth.passwords import Passwords, check_hash, is_unicode
 from cqs.auth.policy.identity import compose
 from cqs.auth.policy.lint import check_user_policy
 from cqs.errors import CqsError, IdentityError, NoSuchIdentity, RequestThrottled
-from cqs.model.features import IDENTITY_POLICIES, Feature, require_nothing
+from cqs.model.features import IDENTITY_POLICIES, TRUSTS, Feature, require_nothing
 from cqs.model.identity import (
     ACCOUNT_ID,
     DEFAULT_ACCOUNT,
@@ -35,6 +35,7 @@ from cqs.model.identity import (
     Role,
     User,
 )
+from cqs.model.trusts import describe_trust, subtract
 from cqs.store.identity import IdentityStore, PartlySaved, Record
 from cqs.telemetry.changes.notes import Change, compare, join, note_write
 from cqs.util.clock import Clock
@@ -101,6 +102,9 @@ def describe_user(before: User | None, after: User) -> Change:
         parts.append("new password" if after.password_hash else "no password")
     if after.policy != (before.policy if before else ""):
         parts.append(f"policy={after.policy}" if after.policy else "no policy")
+    trusted = before.trusts if before else ()
+    parts += [f"no longer trusts {describe_trust(one)}" for one in subtract(trusted, after.trusts)]
+    parts += [f"trusts {describe_trust(one)}" for one in subtract(after.trusts, trusted)]
     if before and after.is_enabled != before.is_enabled:
         parts.append("enabled" if after.is_enabled else "disabled")
     return Change(after.name, join(parts))
@@ -242,6 +246,8 @@ class Accounts:
         checked the records, and `changes` describe them."""
         if any(isinstance(one, User) and one.policy for one in records):
             await self._require(IDENTITY_POLICIES)
+        if any(isinstance(one, User) and one.trusts for one in records):
+            await self._require(TRUSTS)
         try:
             is_saved = await note_write(self._store.save_all(version, records), *changes)
         except PartlySaved:

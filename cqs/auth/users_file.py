@@ -6,6 +6,7 @@
     role = "administrator"                      # administrator, operator or read_only
     password_hash = "$argon2id$v=19$m=65536…"   # or password = "…"; neither: no console
     keys = [{ id = "AKIA…", secret = "…" }]
+    trust = [{ issuer = "https://…", audience = "cqs", subjects = ["system:serviceaccount:shop:billing"] }]
     send = ["orders-*"]                         # and the other short forms, or policy = '{"Statement": …}'
     full_access = true                          # in their place: all that the role allows
 
@@ -20,7 +21,8 @@ import msgspec
 
 from cqs.auth.policy.identity import NO_ACCESS, SHORT_FORMS, compose
 from cqs.errors import ConfigError, UnreadableText
-from cqs.model.identity import Role
+from cqs.model.identity import Role, Trust
+from cqs.model.trusts import build_trust, check_count, unite
 from cqs.util.private_file import is_private
 from cqs.util.text import decode_text, read_bytes
 from cqs.util.toml import parse_toml
@@ -36,6 +38,14 @@ class DeclaredKey(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     secret: str
 
 
+class DeclaredTrust(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """Declares whose tokens get temporary credentials of a user."""
+
+    issuer: str
+    audience: str
+    subjects: tuple[str, ...]
+
+
 class DeclaredUser(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
     """Declares a user and its keys."""
 
@@ -47,6 +57,7 @@ class DeclaredUser(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_o
     password: str = ""
     password_hash: str = ""
     keys: tuple[DeclaredKey, ...] = ()
+    trust: tuple[DeclaredTrust, ...] = ()
     policy: str | tuple[str, ...] | None = None
     send: tuple[str, ...] | None = None
     receive: tuple[str, ...] | None = None
@@ -65,6 +76,12 @@ class DeclaredUser(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_o
         """Returns whether the entry says that only its role restricts the user. A password and the administrator's role
         say so too, since neither can stand beside a policy."""
         return self.full_access or bool(self.password or self.password_hash) or self.role is Role.ADMINISTRATOR
+
+    def build_trusts(self) -> tuple[Trust, ...]:
+        """Returns its trusts in the stored form. Raises IdentityError."""
+        trusts = unite(build_trust(one.issuer, one.audience, one.subjects) for one in self.trust)
+        check_count(trusts)
+        return trusts
 
     def compose_policy(self) -> str:
         """Returns the policy that its documents and short forms make. That is "" only for an unrestricted user, and
@@ -137,6 +154,8 @@ def _advise(mistake: str) -> str:
         return f"; expected one of {', '.join(Role)}"
     if mistake.startswith("Expected `str`"):
         return "; put the value in quotes"
+    if ".trust" in mistake:
+        return '; write trust = [{ issuer = "https://…", audience = "cqs", subjects = ["…"] }]'
     if "unknown field" in mistake:
         table = DeclaredKey if ".keys[" in mistake else DeclaredUser if "$.user[" in mistake else Declared
         return f"; expected one of {', '.join(table.__struct_fields__)}"

@@ -10,6 +10,9 @@ change those too, so this is a three-way merge with what the file said last time
     an entry is unchanged      keeps what the console or a command did, also a deletion
     an entry is gone           it is disabled, once. The file never enables anything
 
+Trusts are merged subject by subject, like keys: an edit adds and removes only the subjects that it adds and removes. An
+entry that is gone takes its subjects along.
+
 Taking a line out never grants anything. An entry that has lost its last permission may do nothing, and one that has
 lost its role or account is refused if the default would give it more.
 
@@ -59,6 +62,7 @@ from cqs.model.identity import (
     User,
     UserDeclaration,
 )
+from cqs.model.trusts import subtract, unite
 from cqs.store.identity import PartlySaved, Record, is_user_of
 from cqs.telemetry.changes.notes import Change
 
@@ -208,6 +212,7 @@ class _Merge:
             password_hash=self._hashes[known],
             policy=policy,
             is_full_access=one.full_access,
+            trusts=one.build_trusts(),
         )
         check_restricted(now.policy, now.role, now.password_hash)
         is_edited = last is None or replace(last, file_ms=0) != now
@@ -224,12 +229,13 @@ class _Merge:
         if is_edited:
             self._declared_users[one.name] = replace(now, file_ms=self._file_ms)
             if user is None:
-                self._put_user(self._accounts.build_user(one.name, account, now.role, now.password_hash, now.policy))
+                user = self._accounts.build_user(one.name, account, now.role, now.password_hash, now.policy)
+                self._put_user(replace(user, trusts=now.trusts))
             elif last is not None and _is_about(last, user):
                 self._edit_user(user, last, now)
             else:
                 higher = min(user.role, now.role, key=list(Role).index)
-                self._edit_user(user, replace(now, policy="", role=higher), now)
+                self._edit_user(user, replace(now, policy="", role=higher, trusts=()), now)
         self._compare_user(one, now)
 
     def _check_omissions(self, one: DeclaredUser, last: UserDeclaration | None) -> None:
@@ -269,6 +275,9 @@ class _Merge:
         if edited.policy:  # A restriction wins over what would get around it, wherever either came from.
             role = next(one for one in (edited.role, now.role, user.role) if one is not Role.ADMINISTRATOR)
             edited = replace(edited, role=role, password_hash="")
+        before = last.trusts if _is_listed(last) else ()
+        kept = subtract(user.trusts, subtract(before, now.trusts))
+        edited = replace(edited, trusts=now.trusts if is_reset else unite(kept, subtract(now.trusts, before)))
         if is_reset:
             self._reset.add(user.name)
         if edited != user:
@@ -287,6 +296,8 @@ class _Merge:
             self._differ(f"the policy of {what} is not as the file says", _MAKE_EQUAL)
         elif user.policy == NO_ACCESS and not one.is_restricted:
             self._differ(f"{what} may do nothing, since its entry has no permission", "give it one, or remove it")
+        if user.trusts != now.trusts:
+            self._differ(f"the trusts of {what} are not as the file says", _MAKE_EQUAL)
         if user.password_hash != now.password_hash:
             self._other_passwords.append((one, user))
 
@@ -375,9 +386,13 @@ class _Merge:
         last, user = self._declared_users[name], self._users.get(name)
         if not (self._is_in(last, name) or (user and user.password_hash and user.password_hash == last.password_hash)):
             user = None
-        self._declared_users[name], user = self._remove(f"user {name}", last, user)
-        if user is not None:
-            self._put_user(without_sessions(user))
+        self._declared_users[name], disabled = self._remove(f"user {name}", last, user)
+        if user is not None and _is_listed(last) and not _is_listed(self._declared_users[name]):
+            trusts = subtract(user.trusts, last.trusts)
+            if trusts != user.trusts:
+                disabled = replace(disabled or user, trusts=trusts, version=user.version + 1)
+        if disabled is not None:
+            self._put_user(without_sessions(disabled))
 
     def _remove_key(self, key_id: str) -> None:
         last, key = self._declared_keys[key_id], self._keys.get(key_id)

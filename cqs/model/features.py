@@ -152,8 +152,9 @@ UNSUBSCRIBES = Feature(
     "unsubscribes", "SubscriptionsDeleted needs", 1, False, ("Topic.unsubscribes",), is_guarded=False
 )
 TRUSTS = Feature(
-    "trusts", "Users that trust an issuer of tokens need", 1, False,
-    ("User.trusts", "Trust.issuer", "Trust.audience", "Trust.subjects"),
+    "trusts", "Users that trust an issuer of tokens need", 9, True,
+    ("User.trusts", "UserRow.trusts", "UserDeclaration.trusts", "TrustsEdit.trusts", "TrustsEdit.over",
+     "Trust.issuer", "Trust.audience", "Trust.subjects"),
 )  # fmt: skip
 
 FEATURES = tuple(one for one in list(globals().values()) if isinstance(one, Feature))

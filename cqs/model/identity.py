@@ -150,6 +150,7 @@ class UserDeclaration(Declaration, frozen=True, kw_only=True, omit_defaults=True
     """The password's argon2id hash, even if the file has the password in plain text."""
     policy: str = ""
     is_full_access: bool = False
+    trusts: tuple[Trust, ...] = ()
 
 
 class KeyDeclaration(Declaration, frozen=True, kw_only=True, omit_defaults=True):

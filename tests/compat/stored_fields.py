@@ -16,14 +16,14 @@ from cqs.model.topic import Topic
 from cqs.service.import_checkpoints import _Record
 from cqs.store.cassandra.declarations import DeclarationRow
 from cqs.store.cassandra.survivors import Survivors
-from cqs.store.cassandra.user_edits import UserEdit, UserRow
+from cqs.store.cassandra.user_edits import TrustsEdit, UserEdit, UserRow
 from cqs.store.global_store import QueueChange
 from cqs.store.interface import Lease, MoveTask
 from cqs.store.rows import _Meta
 
 ROOTS = (
     Queue, Topic, Identities, Message, _Meta, _Content, _Secret, Lease, MoveTask, QueueChange, ServerList, _Record,
-    Survivors, UserEdit, UserRow, DeclarationRow,
+    Survivors, UserEdit, UserRow, TrustsEdit, DeclarationRow,
 )  # fmt: skip
 
 

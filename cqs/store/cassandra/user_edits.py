@@ -14,7 +14,12 @@ Only a creation writes the cell `owner`, and a row without it counts as deleted:
 
 Of two users with one name, the one that was created later stays, and is disabled if either was. A user that ends up
 with a policy loses its password, and becomes `read_only` if it was an administrator. One that has moved to another
-account may lose its password.
+account may lose its password and its trusts.
+
+Each data centre has an edit of its own for the trusts. If both changed them, only the subjects that both have stay:
+
+    dc1  removes A:  edit {B} ────────┐
+    dc2  adds C:     edit {A, B, C} ──┴──► {B}
 
 A user's row that an older release wrote has no list, and counts as having seen every edit.
 """
@@ -26,13 +31,14 @@ from typing import NamedTuple
 import msgspec
 from msgspec.structs import asdict, replace
 
-from cqs.model.identity import Role, User
+from cqs.model.identity import Role, Trust, User
+from cqs.model.trusts import intersect
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.statements import Write
 
 KIND = "user edit"
 _FIELDS = ("account", "role", "is_enabled", "policy")
-_CREATION, _PASSWORD, _HASH, _WRITER = "creation", "password", "hash", "writer"
+_CREATION, _PASSWORD, _HASH, _WRITER, _TRUSTS = "creation", "password", "hash", "writer", "trusts"
 
 
 class UserEdit(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -40,6 +46,7 @@ class UserEdit(msgspec.Struct, frozen=True, omit_defaults=True):
 
     creation     the new user, in case the other data centre overwrites it with a deleted namesake
     password     points to `hash ID` by its id, so that renewing a hash competes with no new password
+    trusts DC    the trusts as that data centre last changed them: a `TrustsEdit` in JSON
     writer DC    any write in that data centre, which reveals that the user's row has missed one
     """
 
@@ -53,6 +60,13 @@ class UserEdit(msgspec.Struct, frozen=True, omit_defaults=True):
     @property
     def row_name(self) -> str:
         return f"{self.name} {self.part}" if self.part == _CREATION else f"{self.name} {self.user_id} {self.part}"
+
+
+class TrustsEdit(msgspec.Struct, frozen=True):
+    """Holds a user's trusts, and the ids of the edits of trusts that they replace."""
+
+    trusts: tuple[Trust, ...]
+    over: tuple[int, ...]
 
 
 class UserRow(User, frozen=True, kw_only=True):
@@ -90,6 +104,10 @@ def merge(row: UserRow, edits: Sequence[UserEdit]) -> User:
         fields["is_enabled"] = False
     if any(one.part == "account" for one in edits) and any(one.part in ("account", _PASSWORD) for one in missed):
         fields["password_hash"] = ""  # The account that the user has left may have set it.
+    if _list_trust_edits(user, missed):
+        fields["trusts"] = _merge_trusts(_list_trust_edits(user, edits))
+    if any(one.part == "account" for one in edits) and any(one.part.startswith(("account", _TRUSTS)) for one in missed):
+        fields["trusts"] = ()
     user, step = msgspec.convert(fields, User), sum(one.id for one in missed)
     if user.policy:  # A restriction wins over what would get around it.
         user = replace(user, password_hash="", role=Role.READ_ONLY if user.role is Role.ADMINISTRATOR else user.role)
@@ -101,6 +119,9 @@ def plan_save(realm: str, datacenter: str, stored: StoredUser, user: User) -> li
     before = stored.user if stored.user and stored.user.user_id == user.user_id else None
     kept = stored.edits if before else ()
     new = [_build_edit(user, f"{_WRITER} {datacenter}"), *_list_edits(before, user, kept)]
+    if before and before.trusts != user.trusts:
+        edit = TrustsEdit(user.trusts, tuple(one.id for one in _list_trust_edits(user, kept)))
+        new.append(_build_edit(user, f"{_TRUSTS} {datacenter}", _encode(edit)))
     if before and before.password_hash != user.password_hash:
         kept = [one for one in kept if not one.part.startswith(_HASH)]
     edits = {one.row_name: one for one in (*kept, *new)}
@@ -116,6 +137,17 @@ def plan_save(realm: str, datacenter: str, stored: StoredUser, user: User) -> li
 def plan_drop(realm: str, edits: Iterable[UserEdit]) -> list[Write]:
     """Returns the writes that remove these edits."""
     return [Write(cql.DROP_IDENTITY, (realm, KIND, one.row_name)) for one in edits]
+
+
+def _list_trust_edits(user: User, edits: Sequence[UserEdit]) -> list[UserEdit]:
+    return [one for one in edits if one.user_id == user.user_id and one.part.startswith(_TRUSTS)]
+
+
+def _merge_trusts(edits: Sequence[UserEdit]) -> tuple[Trust, ...]:
+    """Returns the subjects that are in every edit that no other replaces."""
+    values = {one.id: msgspec.json.decode(str(one.value), type=TrustsEdit) for one in edits}
+    replaced = {each for one in values.values() for each in one.over}
+    return intersect(*(one.trusts for edit_id, one in values.items() if edit_id not in replaced))
 
 
 def _list_edits(before: User | None, user: User, stored: Sequence[UserEdit]) -> Iterator[UserEdit]:
@@ -141,5 +173,5 @@ def _build_edit(user: User, part: str, value: str | bool | User = "") -> UserEdi
     return UserEdit(user.name, user.user_id, part, (1 << 40) + secrets.randbits(40), value)
 
 
-def _encode(record: UserRow | UserEdit) -> str:
+def _encode(record: UserRow | UserEdit | TrustsEdit) -> str:
     return msgspec.json.encode(record).decode()
