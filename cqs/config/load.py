@@ -145,6 +145,8 @@ def _check_testing(given: Mapping[str, Given], known: Mapping[str, Setting]) -> 
 def _read(setting: Setting, given: Given) -> object:
     try:
         return setting.kind.read(given.value)
+    except values.Unusable as error:
+        raise ConfigError(f"{setting.name}: {given.value!r} ({given.origin}) can't be used; {error}") from None
     except ValueError, TypeError:
         shown = "that value" if setting.kind.is_secret else f"{given.value!r}"
         cause = ", in quotes" if _lacks_quotes(setting, given.value) else ""

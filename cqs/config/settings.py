@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 
 from cqs.config import values
+from cqs.config.issuers import IssuerEntry, issuer_list
 from cqs.config.schema import Schema, Setting, setting, settings_of
 from cqs.model.limits import QUEUE_NAME
 from cqs.util.net import Network
@@ -489,6 +490,14 @@ class Security:
         values.path("file", "the path of a TOML file"),
         "TOML file that declares users and access keys. The file must be readable only by its owner. Edits take "
         "effect at startup, on SIGHUP, and when the file's Kubernetes Secret is renewed.",
+    )
+    oidc_issuers: tuple[IssuerEntry, ...] = setting(
+        (),
+        issuer_list(),
+        "OpenID Connect issuers whose tokens can get temporary credentials of a role. Each is a URL, or `kubernetes` "
+        "for the cluster in which the server runs. After a space, `keys=FILE` gives the issuer's public keys (JWKS or "
+        "PEM), so that CQS never calls it. Or `ca=FILE` gives its certificate authority, and `token=FILE` a bearer "
+        "token for it.",
     )
     trusted_proxies: tuple[Network, ...] = setting(
         (),

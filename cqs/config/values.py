@@ -35,6 +35,10 @@ _S3_URL = re.compile(r"s3://[A-Za-z0-9._-]+(/[A-Za-z0-9._=-]+)*/?")
 _ORIGIN = re.compile(r"https?://(\[[0-9a-f:]+\]|[A-Za-z0-9.-]+)(:[0-9]{1,5}|:\*)?|null|\*")
 
 
+class Unusable(ValueError):
+    """Raised for an invalid value whose fault `Kind.expects` would not explain. The text is a clause that does."""
+
+
 @dataclass(frozen=True, slots=True)
 class Kind:
     """Says how one type of setting is parsed, shown and described. `read` returns the value or raises ValueError;

@@ -224,6 +224,7 @@ def _list_settings(loaded: Loaded[Config]) -> dict[str, str]:
         "account": config.behaviour.account,
         "declared queues or topics": digest,
         "encrypt_messages": str(config.security.is_encrypt_messages).lower(),
+        "oidc_issuers": ", ".join(sorted(entry.url for entry in config.security.oidc_issuers)) or "none",
     }
 
 
