@@ -5,9 +5,9 @@ from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
 
 from cqs.config import values
+from cqs.model.trusts import KUBERNETES
 from cqs.util.net import parse_address
 
-KUBERNETES = "kubernetes"
 _OPTIONS = ("keys", "ca", "token")
 
 

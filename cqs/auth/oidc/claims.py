@@ -19,6 +19,8 @@ class Claims:
     subject: str
     expires_ms: int
     raw: Mapping[str, Any]
+    alias: str = ""
+    """Another name by which a trust may call the issuer: "kubernetes" for the server's own cluster, or else ""."""
 
 
 class TokenRefused(CqsError):
@@ -51,11 +53,11 @@ def quote(value: object) -> str:
 def explain_distrust(trusts: Sequence[Trust], claims: Claims) -> str:
     """Returns "" if one of the trusts admits the claims. Otherwise returns a sentence that says which claim fails the
     closest trusts. It quotes the trusts, so it is only for those who may read them."""
-    if any(trust.admits(claims.issuer, claims.audiences, claims.subject) for trust in trusts):
+    of_issuer = [trust for trust in trusts if trust.issuer in (claims.issuer, claims.alias)]
+    if any(trust.admits(trust.issuer, claims.audiences, claims.subject) for trust in of_issuer):
         return ""
     if not trusts:
         return "The user has no trust, so it is not a role."
-    of_issuer = [trust for trust in trusts if trust.issuer == claims.issuer]
     if of_audience := [trust for trust in of_issuer if trust.audience in claims.audiences]:
         part, given, wanted = "subject", [claims.subject], [one for trust in of_audience for one in trust.subjects]
     elif of_issuer:

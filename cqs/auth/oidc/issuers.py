@@ -9,15 +9,18 @@ import asyncio
 import math
 import os
 from collections.abc import Iterable, Mapping
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 import structlog
 
 from cqs.auth.oidc.claims import BadToken, Claims, IssuerUnreachable, TokenExpired, quote
 from cqs.auth.oidc.source import Document, Source, SourceFailed
-from cqs.config.issuers import KUBERNETES, IssuerEntry
+from cqs.config.issuers import IssuerEntry
 from cqs.errors import ConfigError
+from cqs.model.trusts import KUBERNETES
 from cqs.util.clock import Clock
+from cqs.util.failures import report_failure, report_success
 from cqs.util.loops import Loop
 
 if TYPE_CHECKING:
@@ -103,6 +106,7 @@ class Issuers:
         """Checks the entries' files, but calls nobody. Raises ConfigError."""
         self._clock = clock
         self.all = [Issuer(Source(entry, environ), clock) for entry in entries]
+        self._cluster = next((one for one in self.all if one.source.entry.url == KUBERNETES), None)
         for issuer in self.all:
             try:
                 issuer.source.check_files()
@@ -117,21 +121,21 @@ class Issuers:
         from cqs.auth.oidc.jose import Token
 
         token = Token(text)
-        await (await self.find(token.claims.issuer)).check_signature(token)
+        issuer = await self.find(token.claims.issuer)
+        await issuer.check_signature(token)
         now_ms = self._clock.now_ms()
         if (late_ms := now_ms - token.claims.expires_ms) >= LEEWAY_MS:
             raise TokenExpired(f"The token expired {late_ms // 1_000:,} seconds ago.")
         if (early_ms := token.begins_ms - now_ms) > LEEWAY_MS:
             raise BadToken(f"The token becomes valid only in {early_ms // 1_000:,} seconds. Check the clocks.")
-        return token.claims
+        return replace(token.claims, alias=KUBERNETES) if issuer is self._cluster else token.claims
 
     async def find(self, name: str) -> Issuer:
         """Returns the issuer whose tokens have this `iss`. Raises BadToken, or IssuerUnreachable if it may be the
         cluster, whose name is not known yet."""
-        cluster = next((one for one in self.all if one.source.entry.url == KUBERNETES), None)
-        if found := next((one for one in self.all if one.source.entry.url == name and one is not cluster), None):
+        if found := next((one for one in self.all if one.name == name and one is not self._cluster), None):
             return found
-        if cluster:
+        if cluster := self._cluster:
             if not (await cluster.refresh() or cluster.name):
                 await cluster.retry()
             if not cluster.name:
@@ -160,5 +164,15 @@ class Issuers:
         return {one.source.entry.url: one.failure for one in self.all if one.failure}
 
     def build_loop(self) -> Loop:
-        """Returns the loop that keeps the keys fresh, so that no call waits for them and a failure shows early."""
-        return Loop("keys of issuers", "A failing issuer may go unnoticed.", self.refresh, WATCH_S)
+        """Returns the loop that keeps the keys fresh, so that no call waits for them. An issuer that keeps failing
+        makes the node degraded, but leaves it ready."""
+        effect = "Tokens that an issuer signs with a new key are refused."
+        return Loop("keys of issuers", effect, self._watch, WATCH_S, self._clock, first_s=0)
+
+    async def _watch(self) -> None:
+        await self.refresh()
+        for issuer in self.all:
+            if issuer.failure:
+                report_failure(SourceFailed(f"{issuer.source.entry.url}: {issuer.failure}"), issuer.source.entry.url)
+            else:
+                report_success(issuer.source.entry.url)

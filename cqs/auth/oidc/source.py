@@ -11,9 +11,10 @@ from urllib.parse import urljoin, urlsplit
 import msgspec
 
 from cqs.auth.oidc.claims import quote
-from cqs.config.issuers import KUBERNETES, IssuerEntry, is_local
+from cqs.config.issuers import IssuerEntry, is_local
 from cqs.config.values import with_home
 from cqs.errors import ConfigError, CqsError, UnreadableText
+from cqs.model.trusts import KUBERNETES
 from cqs.store import config_map
 from cqs.util.net import with_port
 from cqs.util.text import decode_text, read_bytes
@@ -109,7 +110,8 @@ class Source:
                         if answer.status == 200:
                             data = bytearray()
                             async for chunk in answer.content.iter_any():
-                                if len(data := data + chunk) > BYTES_MAX:
+                                data += chunk
+                                if len(data) > BYTES_MAX:
                                     raise SourceFailed(f"{url} sent more than {BYTES_MAX >> 20} MiB.")
                             return decode_text(bytes(data), url)
                         if answer.status not in (301, 302, 303, 307, 308):
