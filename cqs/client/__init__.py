@@ -3,6 +3,7 @@
     actions, batching      what to call, and when to repeat it: coroutines that do no I/O themselves
     caller, attempts       sends a request and retries it; numbers the attempts
     failover, routing      which of several endpoints, and which node of a cluster to call
+    role, sts              the temporary credentials of a role, and their renewal
     wire, sns, signer      requests as bytes; responses and errors from bytes
     asynchronous, blocking connections and waiting, with asyncio or with sockets and threads
 

@@ -4,7 +4,7 @@ into batch requests."""
 import asyncio
 import sys
 import time
-from collections.abc import Awaitable, Callable, Collection, Sequence
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Sequence
 from typing import Any, Self, Unpack, cast
 
 from cqs.client.actions import Actions
@@ -28,6 +28,7 @@ class AsyncClient(Actions):
         self.endpoint = self._settings.join_endpoints()
         self._idle: dict[str, list[Connection]] = {}
         self._refreshing: asyncio.Task[None] | None = None
+        self._renewals: set[asyncio.Task[object]] = set()
         self._backlogs: dict[tuple[BatchAction[Any], str], Backlog] = {}
         self._tasks: set[asyncio.Task[None]] = set()
 
@@ -44,8 +45,9 @@ class AsyncClient(Actions):
             while self._tasks:
                 await asyncio.wait(self._tasks)
         finally:
-            if self._refreshing is not None and not self._refreshing.get_loop().is_closed():
-                self._refreshing.cancel()
+            for task in (self._refreshing, *self._renewals):
+                if task is not None and not task.get_loop().is_closed():
+                    task.cancel()
             self._disconnect()
         await asyncio.sleep(0)  # Transports close their sockets in the loop's next turn.
 
@@ -60,6 +62,10 @@ class AsyncClient(Actions):
         loop, last = asyncio.get_running_loop(), self._refreshing
         if last is None or last.done() or last.get_loop() is not loop:
             self._refreshing = loop.create_task(self._refresh())
+
+    def _spawn(self, call: Callable[[], Coroutine[Any, Any, object]]) -> None:
+        self._renewals.add(task := asyncio.create_task(call()))
+        task.add_done_callback(self._renewals.discard)
 
     def _disconnect(self, kept: Collection[str] = ()) -> None:
         for endpoint in self._idle.keys() - kept:

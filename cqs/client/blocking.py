@@ -1,5 +1,6 @@
 """The blocking client. It runs the coroutines of `Actions` in the calling thread, over I/O that blocks instead of
-suspending them, so it needs no event loop. Only a refresh of the cluster's nodes has a thread, while it lasts."""
+suspending them, so it needs no event loop. Only a refresh of the cluster's nodes and a renewal of credentials have a
+thread, while they last."""
 
 import functools
 import math
@@ -8,6 +9,7 @@ import socket
 import threading
 import time
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Sequence
+from contextlib import suppress
 from contextvars import ContextVar
 from typing import Any, Concatenate, Self, Unpack, cast
 
@@ -220,6 +222,10 @@ class BlockingActions(Actions):
                 threading.Thread(target=run, name="cqs-refresh", daemon=True).start()
             except RuntimeError:  # The process has too many threads, or is ending.
                 self._refreshing.release()
+
+    def _spawn(self, call: Callable[[], Coroutine[Any, Any, object]]) -> None:
+        with suppress(RuntimeError):  # The process has too many threads, or is ending.
+            threading.Thread(target=lambda: finish(call()), name="cqs-renewal", daemon=True).start()
 
     async def _sleep(self, seconds: float) -> None:
         time.sleep(_shorten(seconds))  # noqa: ASYNC251

@@ -15,7 +15,8 @@ import random
 import time
 import weakref
 from abc import ABC, abstractmethod
-from collections.abc import Awaitable, Callable, Collection, Mapping
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Mapping
+from functools import partial
 from typing import Any
 
 from cqs.client import optional, sns
@@ -79,6 +80,10 @@ class Caller(ABC):
         """Runs `_refresh` in the background, unless it is running."""
 
     @abstractmethod
+    def _spawn(self, call: Callable[[], Coroutine[Any, Any, object]]) -> None:
+        """Runs a renewal of the credentials in the background."""
+
+    @abstractmethod
     def _disconnect(self, kept: Collection[str] = ()) -> None:
         """Closes the connections to all endpoints but `kept`. A connection that is in use is closed when its call
         ends."""
@@ -125,6 +130,10 @@ class Caller(ABC):
         CallFailed, which is in doubt if any attempt was."""
         attempts_left, is_in_doubt, wait_until_s = self._settings.attempts, False, 0.0
         backoff = Backoff(_BACKOFF_S_FIRST, _BACKOFF_S_MAX)
+        if self._settings.role is not None:
+            from cqs.client.sts import attempt_as
+
+            attempt = partial(attempt_as, self, self._settings.role, attempt)
         while True:
             try:
                 return await self._failover.attempt(attempt)

@@ -8,6 +8,7 @@ from collections.abc import Mapping, Sequence
 from typing import TypedDict
 from urllib.parse import urlsplit
 
+from cqs.client.role import AssumedRole
 from cqs.client.signer import Keys
 from cqs.errors import ConfigError
 from cqs.util.tls import build_client_context
@@ -18,6 +19,7 @@ _CONNECT_S, _NODE_CONNECT_S = 30.0, 1.0
 _TAKEOVER_S = 10.0
 _PRODUCER_LENGTH_MAX = 128
 ZERO_HOP_VARIABLE = "CQS_ZERO_HOP"
+TOKEN_FILE_VARIABLE = "AWS_WEB_IDENTITY_TOKEN_FILE"
 
 
 class Options(TypedDict, total=False):
@@ -28,7 +30,8 @@ class Options(TypedDict, total=False):
     """The region to sign for. The default is AWS_REGION, then AWS_DEFAULT_REGION, then us-east-1."""
     keys: Keys | None
     """The keys to sign with. They default to AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN. Without
-    keys, requests are not signed."""
+    keys, the client assumes the role AWS_ROLE_ARN with the token in AWS_WEB_IDENTITY_TOKEN_FILE, provided that
+    AWS_ENDPOINT_URL_STS (else AWS_ENDPOINT_URL) is one of its endpoints. Otherwise requests are not signed."""
     ca_file: str | None
     """The certificate authorities to trust. The default is AWS_CA_BUNDLE, then those of the system."""
     attempts: int | None
@@ -59,6 +62,13 @@ def widen_endpoint(server: str, endpoint: str | None) -> str:
     return endpoint if endpoint and server in split_endpoints(endpoint) else server
 
 
+def has_role_at(endpoint: str | Sequence[str], environ: Mapping[str, str]) -> bool:
+    """Returns whether there is a web identity token that AWS's SDKs would send to this endpoint. Any other is meant
+    for AWS, as on EKS, and whoever receives it could assume the role there."""
+    sts = environ.get("AWS_ENDPOINT_URL_STS") or environ.get("AWS_ENDPOINT_URL")
+    return bool(sts and environ.get(TOKEN_FILE_VARIABLE) and {*split_endpoints(sts)} & {*split_endpoints(endpoint)})
+
+
 class Settings:
     """Holds a client's checked options for one endpoint, completed from the environment and the defaults."""
 
@@ -84,6 +94,8 @@ class Settings:
         self.keys = options.get("keys") or _read_keys(environ)
         if self.keys is not None:
             _check("keys", self.keys.key_id + self.keys.token)
+        self.role = None if self.keys else _read_role(environ, endpoint)
+        self.withholds_token = not (self.keys or self.role) and bool(environ.get(TOKEN_FILE_VARIABLE))
         attempts = _read_attempts(options.get("attempts"), environ)
         self.attempts = attempts or _ATTEMPTS_DEFAULT
         self.takeover_s = _TAKEOVER_S if others or attempts is None else 0.0
@@ -150,6 +162,14 @@ def _read_keys(environ: Mapping[str, str]) -> Keys | None:
     key_id, token = _read(environ, "AWS_ACCESS_KEY_ID"), _read(environ, "AWS_SESSION_TOKEN")
     secret = environ.get("AWS_SECRET_ACCESS_KEY")
     return Keys(key_id, secret, token) if key_id and secret else None
+
+
+def _read_role(environ: Mapping[str, str], endpoint: str | Sequence[str]) -> AssumedRole | None:
+    if not has_role_at(endpoint, environ):
+        return None
+    if not (arn := _read(environ, "AWS_ROLE_ARN")):
+        raise ConfigError("AWS_ROLE_ARN: is not set; AWS_WEB_IDENTITY_TOKEN_FILE needs it to name the role")
+    return AssumedRole(arn, environ[TOKEN_FILE_VARIABLE], _read(environ, "AWS_ROLE_SESSION_NAME") or "cqs-client")
 
 
 def _read_attempts(given: int | None, environ: Mapping[str, str]) -> int | None:

@@ -15,7 +15,7 @@ import msgspec
 
 from cqs.client.errors import CallFailed
 from cqs.client.options import Settings
-from cqs.client.signer import Keys, sign_headers
+from cqs.client.signer import sign_headers
 from cqs.errors import join_hint
 
 TIMEOUT_S = 30.0
@@ -59,6 +59,9 @@ def build_post(settings: Settings, service: str, headers: Mapping[str, str], bod
     """Returns the bytes of a POST request, signed for the service if there are keys."""
     if settings.keys is not None:
         headers = sign_headers(settings.keys, settings.region, settings.path, headers, body, datetime.now(UTC), service)
+    elif (role := settings.role) is not None and role.keys is not None:
+        now = datetime.now(UTC) + role.skew
+        headers = sign_headers(role.keys, settings.region, settings.path, headers, body, now, service)
     fields = "".join([f"{name}: {value}\r\n" for name, value in headers.items()])
     return f"POST {settings.path} HTTP/1.1\r\n{fields}{unsigned}Content-Length: {len(body)}\r\n\r\n".encode() + body
 
@@ -75,7 +78,7 @@ class Response:
         self.code = ""
         self.view_version = self.hint = ""
         self.is_standby = False
-        self.body = b""
+        self.body = self.date = b""
         self.is_complete = False
         self.keeps_alive = False
         self._has_length = False
@@ -109,6 +112,8 @@ class Response:
             self.hint = unquote(value.decode("latin-1"))
         elif name == b"x-cqs-standby":
             self.is_standby = value == b"true"
+        elif name == b"date":
+            self.date = value
         elif name in (b"content-length", b"transfer-encoding"):
             self._has_length = True
 
@@ -154,7 +159,7 @@ def check_ready(settings: Settings, response: Response) -> None:
 
 def build_refusal(settings: Settings, message: str, code: str, response: Response) -> CallFailed:
     """Returns the failure of a call that got an error response."""
-    message, hint = join_hint(message, response.hint), _find_hint(code, settings.keys)
+    message, hint = join_hint(message, response.hint), _find_hint(code, settings)
     failure = CallFailed(message.removesuffix(".") + hint if hint else message, code, response.status)
     if response.is_standby and response.status == 503:
         failure.is_standby, failure.is_in_doubt = True, False
@@ -176,8 +181,11 @@ def is_closed(fd: int) -> bool:
     return bool(poll.poll(0))
 
 
-def _find_hint(code: str, keys: Keys | None) -> str:
+def _find_hint(code: str, settings: Settings) -> str:
     """Returns what to do about an error, where SQS's text does not say."""
+    keys = settings.keys
+    if code == "MissingAuthenticationToken" and settings.withholds_token:
+        return f"{_HINTS[code]}, or set AWS_ENDPOINT_URL_STS to {settings.endpoint} to assume AWS_ROLE_ARN there"
     if code == "InvalidClientTokenId" and keys is not None and keys.token:
         return ", and without AWS_SESSION_TOKEN"
     if (code == "MissingAuthenticationToken") is (keys is None):

@@ -2,8 +2,8 @@
 
 The endpoint is `--endpoint`, else AWS_ENDPOINT_URL_SQS, AWS_ENDPOINT_URL or CQS_ENDPOINT, else where `cqs serve` would
 listen according to its own settings (CQS_PUBLIC_URL, CQS_HOST, CQS_PORT, CQS_CONFIG). Requests are signed if
-AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY are set. An https server's certificate is verified against AWS_CA_BUNDLE
-(which `aws` uses, too), else against the system's authorities.
+AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY are set, or else as a role (`cqs.client.options`). An https server's
+certificate is verified against AWS_CA_BUNDLE (which `aws` uses, too), else against the system's authorities.
 """
 
 import os
@@ -36,6 +36,9 @@ def read_target_environ() -> dict[str, str]:
     environ = dict(os.environ)
     if "TO_AWS_ACCESS_KEY_ID" in environ:
         environ.pop("AWS_SESSION_TOKEN", None)
+    elif "TO_AWS_ROLE_ARN" in environ:
+        environ.pop("AWS_ACCESS_KEY_ID", None)
+        environ.pop("AWS_SECRET_ACCESS_KEY", None)
     return environ | {
         name.removeprefix("TO_"): value for name, value in os.environ.items() if name.startswith("TO_AWS_")
     }

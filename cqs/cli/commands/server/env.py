@@ -13,6 +13,7 @@ from cqs.cli.commands.no_effect import warn_of_no_effect
 from cqs.cli.commands.options import SettingsCommand, load_settings, with_settings
 from cqs.client import CallFailed
 from cqs.client.optional import optional_calls
+from cqs.client.options import has_role_at
 from cqs.config.settings import Unset
 from cqs.model.identity import DEFAULT_ACCOUNT
 from cqs.server.runtime.sockets import local_url
@@ -36,7 +37,10 @@ _PROFILE_KEYS = ("aws_access_key_id", "credential_process", "role_arn", "sso_acc
 @click.command(cls=SettingsCommand)
 @with_settings
 @click.option(
-    "--sts", is_flag=True, help="Also send all calls for AWS STS to this server, which answers only GetCallerIdentity."
+    "--sts",
+    is_flag=True,
+    help="Also send all calls for AWS STS to this server, which answers only GetCallerIdentity and "
+    "AssumeRoleWithWebIdentity.",
 )
 @click.option(
     "--keys/--no-keys",
@@ -65,7 +69,7 @@ def command(sts: bool, keys: bool | None, **given: object) -> None:
     exports |= _choose_regions(region)
     is_open = config.security.auth == "open"
     if listening.public_url:
-        missing = "" if is_open or os.environ.get("AWS_ACCESS_KEY_ID") else _KEY_NEEDED
+        missing = "" if is_open or _can_sign(endpoint, {**os.environ, **exports}) else _KEY_NEEDED
     else:
         is_open, missing = _examine(endpoint, {**os.environ, **exports}, is_open)
     notes = [missing]
@@ -110,10 +114,14 @@ def _examine(endpoint: str, environ: Mapping[str, str], is_open: bool) -> tuple[
         return is_open, f"no server at {endpoint} yet; if one runs, give `cqs env` the --port or --config that it got"
     if failure.code != "MissingAuthenticationToken":
         return is_open, str(failure)
-    if not environ.get("AWS_ACCESS_KEY_ID"):
+    if not _can_sign(endpoint, environ):
         return False, _KEY_NEEDED
     failure = _try(endpoint, environ)
     return False, "" if failure is None else f"{_KEY_NEEDED} ({failure})"
+
+
+def _can_sign(endpoint: str, environ: Mapping[str, str]) -> bool:
+    return bool(environ.get("AWS_ACCESS_KEY_ID")) or has_role_at(endpoint, environ)
 
 
 def _try(endpoint: str, environ: Mapping[str, str]) -> CallFailed | None:

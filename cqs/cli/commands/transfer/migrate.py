@@ -93,7 +93,8 @@ def command(
     source. If the command fails or is killed, run it again. It goes on where it stopped, and nothing is lost.
 
     If this server needs a different access key from the one in AWS_ACCESS_KEY_ID, set TO_AWS_ACCESS_KEY_ID and
-    TO_AWS_SECRET_ACCESS_KEY.
+    TO_AWS_SECRET_ACCESS_KEY. For a role, set TO_AWS_ROLE_ARN, TO_AWS_WEB_IDENTITY_TOKEN_FILE and
+    TO_AWS_ENDPOINT_URL_STS.
 
     Amazon's message counts can lag by a minute, so stop the producers at least a minute before the last run.
     """

@@ -1,6 +1,7 @@
 """The client for the server that `cqs migrate` empties. It finds its keys and region as AWS's SDKs do.
 
-Keys in the environment need nothing else. Profiles, single sign-on and roles come from botocore, which is optional.
+Keys in the environment need nothing else, nor does a role of a CQS server. Profiles, single sign-on and AWS's roles
+come from botocore, which is optional.
 """
 
 import os
@@ -10,6 +11,7 @@ from contextlib import contextmanager
 
 from cqs.cli.commands.retrying import RetryingClient
 from cqs.client import Keys
+from cqs.client.options import has_role_at
 from cqs.errors import ConfigError
 from cqs.util.extras import format_install_command
 
@@ -23,7 +25,8 @@ def build_source_client(endpoint: str, profile: str | None, region: str | None) 
     its calls if keys can't be renewed."""
     amazon = _AMAZON.match(endpoint)
     find_keys, profile_region = None, None
-    has_keys = os.environ.get("AWS_ACCESS_KEY_ID") and os.environ.get("AWS_SECRET_ACCESS_KEY")
+    has_keys = bool(os.environ.get("AWS_ACCESS_KEY_ID") and os.environ.get("AWS_SECRET_ACCESS_KEY"))
+    has_keys = has_keys or has_role_at(endpoint, os.environ)
     if profile or not has_keys:
         find_keys, profile_region = _ask_botocore(profile, is_needed=bool(amazon or os.environ.get("AWS_PROFILE")))
     return RetryingClient(
