@@ -25,7 +25,8 @@ interchangeable. The [glossary](glossary.md) explains terms such as pool, tenant
 A command that calls a server looks for the server's address in `--endpoint`, `AWS_ENDPOINT_URL_SQS`, `AWS_ENDPOINT_URL`
 and `CQS_ENDPOINT`, in that order. If none is set, the command takes the address from the settings that `cqs serve`
 would use. Except for `cqs drain`, the address may be several URLs, separated by commas. The command signs its requests
-with `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`. With `-o json`, it prints JSON.
+with `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`, or else with the credentials of a
+[role](../guides/clients.md#roles-instead-of-keys). With `-o json`, it prints JSON.
 
 Text in a file or on standard input must be in UTF-8. Some arguments have several forms:
 

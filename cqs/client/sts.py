@@ -103,7 +103,7 @@ async def _is_open(caller: Caller, route: Settings) -> bool:
 def _build_request(role: AssumedRole, route: Settings) -> bytes:
     """Reads the token anew, since its issuer replaces the file. Raises CallFailed."""
     try:
-        with open(role.token_file, "rb") as file:  # noqa: PTH123
+        with open(role.token_file, "rb") as file:
             content = file.read(_TOKEN_BYTES_MAX + 1)
         problem = "" if content.strip() and len(content) <= _TOKEN_BYTES_MAX else "it is empty, or too long for a token"
     except OSError as error:

@@ -19,6 +19,10 @@ class LossyProxy(ThreadingHTTPServer):
         self.ports, self.should_lose = cycle(ports), should_lose
         self.calls, self.lost = Counter(), Counter()
 
+    def edit(self, headers, request, content):
+        """Returns the body of the answer to a call, at its length. A subclass may record or change it."""
+        return content
+
     def __enter__(self):
         threading.Thread(target=self.serve_forever, args=(0.005,), daemon=True).start()
         return self
@@ -38,7 +42,7 @@ class _Handler(BaseHTTPRequestHandler):
         with closing(HTTPConnection("127.0.0.1", next(proxy.ports), timeout=60)) as connection:
             connection.request("POST", self.path, request, self.headers)
             response = connection.getresponse()
-            content = response.read()
+            content = proxy.edit(self.headers, request, response.read())
         proxy.calls[action] += 1
         if proxy.should_lose(proxy.calls[action]):
             proxy.lost[action] += 1

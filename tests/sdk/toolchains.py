@@ -7,7 +7,7 @@ pip         tests/sdk/clients/emulator                  build/lambda-emulator
 mvn         tests/sdk/clients/ruler/pom.xml             build/ruler
 npm, pip    tests/sdk/clients/templates                 build/template-tools
 mvn         examples/java/pom.xml                       build/java-sdk
-            tests/sdk/clients/lost_answers/pom.xml      build/java-classes
+            tests/sdk/clients/*/pom.xml                 build/java-classes
 go          examples/go/go.mod, go.sum                  Go's own caches
             tests/sdk/clients/*/go.mod, go.sum
 micromamba  tests/sdk/clients/opentofu/packages.txt     build/opentofu
