@@ -9,6 +9,7 @@ here, once each, as SQS writes them.
     │   ├── EmptyBatchRequest  TooManyEntriesInBatchRequest  BatchEntryIdsNotDistinct  InvalidBatchEntryId
     │   ├── BatchRequestTooLong  UnsupportedOperation  ResourceNotFound  AccessDenied  RequestThrottled
     │   ├── InvalidClientTokenId  SignatureDoesNotMatch  RequestExpired  IncompleteSignature  MissingAuthenticationToken
+    │   ├── ExpiredToken  InvalidIdentityToken  ExpiredIdentityToken  IssuerKeysMissing  RoleRefused      of roles
     │   ├── InvalidParameter  NotFound  SubscriptionLimitExceeded  TagLimitExceeded      of SNS only
     │   ├── QueueFull                an OverLimit: the queue is at its `cqs:max-messages`
     │   ├── Overloaded               a RequestThrottled: the call was shed, and had no effect
@@ -400,6 +401,47 @@ class InvalidClientTokenId(SqsError):
 
     def __init__(self, text: str = "The security token included in the request is invalid.") -> None:
         super().__init__(text)
+
+
+class ExpiredToken(SqsError):
+    """Raised when temporary credentials have expired."""
+
+    def __init__(self) -> None:
+        super().__init__("The security token included in the request is expired")
+
+
+class WebIdentityRefused(SqsError):
+    """Raised when a token gets no temporary credentials. Anybody may ask, so `reason` is only for the server's log."""
+
+    TEXT = ""
+
+    def __init__(self, reason: str) -> None:
+        super().__init__(self.TEXT)
+        self.reason = reason
+
+
+class InvalidIdentityToken(WebIdentityRefused):
+    """Raised for a token that none of the server's issuers has signed, or whose claims are unusable."""
+
+    TEXT = "The web identity token that was passed could not be validated."
+
+
+class ExpiredIdentityToken(WebIdentityRefused):
+    """Raised for a genuine token that has expired."""
+
+    TEXT = "The web identity token that was passed is expired."
+
+
+class IssuerKeysMissing(WebIdentityRefused):
+    """Raised when the keys of a token's issuer can't be read."""
+
+    TEXT = "Couldn't retrieve verification key from your identity provider."
+
+
+class RoleRefused(WebIdentityRefused):
+    """Raised when a role does not trust a valid token, or does not exist."""
+
+    TEXT = "Not authorized to perform sts:AssumeRoleWithWebIdentity"
 
 
 class SignatureDoesNotMatch(SqsError):

@@ -36,7 +36,7 @@ async def show(context: RequestContext) -> web.StreamResponse:
 async def download_csv(context: RequestContext) -> web.StreamResponse:
     """Exports the matching lines as CSV."""
     lines, name = await _find_exported(context)
-    columns = ("who", "role", "address", "action", "target", "detail", "error", "via", "account", "key_id")
+    columns = ("who", "role", "address", "action", "target", "detail", "error", "via", "account", "key_id", "subject")
     rows = [(iso(line.at_ms), *(getattr(line, name) for name in columns)) for line in lines]
     return await table(f"{name}.csv", ("time", *columns), rows)
 

@@ -140,6 +140,7 @@ class Context(msgspec.Struct, gc=False):
             account=caller.account,
             address=self.proxies.source_ip(self.request, self.head) or "",
             key_id=caller.key_id,
+            subject=caller.subject,
             via=Via.API,
         )
         return await self.engine.change_log.record(actor, action, work)

@@ -21,7 +21,7 @@ from cqs.api.call import LARGE_BYTES, PARKED, Call, Outcome
 from cqs.api.error_replies import ErrorReplies
 from cqs.api.errors import MethodNotAllowed
 from cqs.api.executor import Executor
-from cqs.api.families import EXACT_CODECS, JSON_CODECS, SQS, Family, negotiate
+from cqs.api.families import EXACT_CODECS, JSON_CODECS, SQS, STS, Family, negotiate
 from cqs.api.http.memory_budget import UNCOUNTED_BYTES
 from cqs.api.protocol.codec import Codec, read_large
 from cqs.api.replies import Handover, Replies
@@ -37,8 +37,8 @@ from cqs.util.token_bucket import TokenBuckets
 
 _JSON_CALL = JSON_TYPE, b"/", b"POST"
 _ANONYMOUS = Caller(account="", role=Role.READ_ONLY)
-"""The caller of a request that is not authenticated. It may only confirm a subscription: a webhook's receiver has no
-key, and the token in its SubscribeURL takes the place of a signature."""
+"""The caller of a request that is not authenticated. It may only confirm a subscription or assume a role, where a
+token takes the place of a signature."""
 
 
 class RateLimiter:
@@ -53,7 +53,7 @@ class RateLimiter:
 
     def check(self, caller: Caller) -> None:
         """Counts the call, or raises RequestThrottled, which says when to retry."""
-        wait_ms = self._buckets.take(caller.key_id or caller.account, self._clock.now_ms())
+        wait_ms = self._buckets.take(caller.holder or caller.account, self._clock.now_ms())
         if wait_ms:
             raise RequestThrottled(
                 f"Rate exceeded: more than {self._rate} requests a second with one access key.", -(-wait_ms // 1_000)
@@ -184,9 +184,12 @@ class Dispatcher:
         try:
             caller = self.access.authenticate(request, head, family.signing_name)
         except MissingAuthenticationToken:
-            named = ACTIONS.get(codec.find_action(request, head)) if len(request.body) <= UNCOUNTED_BYTES else None
+            is_small = len(request.body) <= (LARGE_BYTES if family is STS else UNCOUNTED_BYTES)
+            named = ACTIONS.get(codec.find_action(request, head)) if is_small else None
             if named is None or named.resource != "token":
                 raise
+            if family is STS:  # With one quota for all, a stranger could keep every workload from renewing.
+                return _ANONYMOUS
             caller = _ANONYMOUS
         if self.rate_limiter is not None:
             self.rate_limiter.check(caller)

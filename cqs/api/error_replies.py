@@ -58,7 +58,8 @@ class ErrorReplies:
         as a failure."""
         request, head, action = call.request, call.head, call.action
         is_declined = optional_calls.is_declined(error, head, action, call.given)
-        (self._refusals.log_declined if is_declined else self._refusals.log)(error, request, head, request_id, action)
+        log = self._refusals.log_declined if is_declined else self._refusals.log
+        log(error, request, head, request_id, action, call.caller)
         if not action and (service := other_services.find_service(request, head)):
             self._log_hint(SqsError(other_services.CODE).hinted(other_services.explain(service)), request_id, "")
             code, reply = other_services.CODE, other_services.write_refusal(service, request, head, request_id)

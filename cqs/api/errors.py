@@ -51,7 +51,13 @@ class MalformedQueryString(SqsError):
 
 
 class ValidationError(SqsError):
-    """Raised when a request to SNS lacks a required member."""
+    """Raised when a request to SNS or STS lacks a required member, or one to STS has an invalid one."""
+
+    @classmethod
+    def of(cls, member: str, rule: str) -> ValidationError:
+        """Builds the error in STS's words, but without the value, which may be a secret."""
+        name = member[:1].lower() + member[1:]
+        return cls(f"1 validation error detected: Value at '{name}' failed to satisfy constraint: Member must {rule}")
 
 
 class HttpError(SqsError):
@@ -192,6 +198,12 @@ TABLE: dict[type[errors.SqsError], WireError] = {
     errors.MissingParameter: _common("MissingRequiredParameterException", "MissingParameter"),
     errors.AccessDenied: _DENIED,
     errors.InvalidClientTokenId: _common("InvalidClientTokenId", "InvalidClientTokenId", 403),
+    errors.ExpiredToken: _common("ExpiredTokenException", "ExpiredToken", 403),
+    errors.WebIdentityRefused: _DENIED,
+    errors.RoleRefused: _DENIED,
+    errors.InvalidIdentityToken: _common("InvalidIdentityTokenException", "InvalidIdentityToken"),
+    errors.ExpiredIdentityToken: _common("ExpiredTokenException", "ExpiredTokenException"),
+    errors.IssuerKeysMissing: _common("IDPCommunicationErrorException", "IDPCommunicationError"),
     errors.SignatureDoesNotMatch: _common("SignatureDoesNotMatch", "SignatureDoesNotMatch", 403),
     errors.RequestExpired: _common("RequestExpired", "RequestExpired", 403),
     errors.IncompleteSignature: _common("IncompleteSignature", "IncompleteSignature"),

@@ -173,7 +173,7 @@ SNS: tuple[Operation, ...] = (
 )
 SNS_BY_NAME = {operation.name: operation for operation in SNS}
 
-GET_CALLER_IDENTITY = define(sts.get_caller_identity, action_table.STS)
+STS = tuple(define(act, action_table.STS) for act in (sts.get_caller_identity, sts.assume_role_with_web_identity))
 
 # The routes of other local servers. Each is authorized, admitted and counted as the action whose name it has.
 LIST_MESSAGES = define(localstack.list_messages, name="PeekMessages")
@@ -213,7 +213,7 @@ EXTENSIONS: tuple[Operation, ...] = (
     define(redis_servers.list_redis_servers),
     define(redis_servers.add_redis_server),
     define(redis_servers.remove_redis_server),
-    *(define(identities.for_requests(act)) for act in identities.ALL),
+    *(define(sts.refuse_lasting_secrets(identities.for_requests(act))) for act in identities.ALL),
     define(extensions.list_queues),
     define(pause.get_queue_attributes),
 )

@@ -27,7 +27,7 @@ def name_producer(caller: Caller, request: Request, head: Head, proxies: Proxies
     address = (proxies.source_ip(request, head) if proxies.is_any else None) or request.peer
     header = head.get(b"x-cqs-producer", b"").strip()[:HEADER_BYTES_MAX]
     return _build_name(
-        caller.key_id.encode() or read_key(request, head), caller.user or caller.account, address, header
+        caller.holder.encode() or read_key(request, head), caller.user or caller.account, address, header
     )
 
 

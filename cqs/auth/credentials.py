@@ -7,6 +7,7 @@
 So a disabled key stops working on every node within STALE_MS_MAX, even on one that is cut off. A node that makes a
 change itself refreshes at once. After a pause of the whole process (a laptop's sleep) the keys are outdated, too,
 though the store answers: then the first requests wait for the next refresh instead of being rejected (`catch_up`).
+The same holds for the roles of temporary credentials.
 """
 
 import asyncio
@@ -16,6 +17,7 @@ import structlog
 
 from cqs.auth.encryption import Cipher, DecryptionFailed
 from cqs.auth.key_usage import KeyUsage
+from cqs.auth.sessions import Roles, Sessions, index_roles
 from cqs.errors import CqsError, ServiceUnavailable
 from cqs.model.identity import AccessKey, Caller, Credential, Identities, User
 from cqs.store.identity import IdentityStore
@@ -63,7 +65,15 @@ class KeysOutdated(ServiceUnavailable):
 class Credentials:
     """Keeps all access keys in memory, and refreshes them from the store every second. Belongs to one event loop."""
 
-    def __init__(self, store: IdentityStore, cipher: Cipher, clock: Clock, *, stale_ms_max: int = STALE_MS_MAX) -> None:
+    def __init__(
+        self,
+        store: IdentityStore,
+        cipher: Cipher,
+        clock: Clock,
+        *,
+        store_secret: bytes = b"",
+        stale_ms_max: int = STALE_MS_MAX,
+    ) -> None:
         self._store = store
         self._cipher = cipher
         self._clock = clock
@@ -74,6 +84,8 @@ class Credentials:
         self.owners: dict[str, str] = {}
         """The user's name by the id of each key, usable or not."""
         self.usage = KeyUsage(store, self._read_key_ids)
+        self.sessions = Sessions(self._get_roles, cipher, store_secret, clock)
+        self._roles: Roles = {}
         self._refreshed_ms: int | None = None
         self._poll_started_ms = 0
         self._has_failed = False
@@ -123,6 +135,11 @@ class Credentials:
         effect = "Signed calls are refused."
         return Loop("access keys", effect, self.refresh, REFRESH_MS / 1_000, event="access_keys_unknown")
 
+    def _get_roles(self) -> Roles:
+        if self._is_outdated():
+            raise KeysOutdated
+        return self._roles
+
     async def _read_key_ids(self) -> set[str]:
         await self.refresh()
         return set(self.owners)
@@ -152,6 +169,8 @@ class Credentials:
         same = {key_id for key_id, one in keys.items() if self._keys.get(key_id) == one}
         self._decrypted = {key_id: one for key_id, one in self._decrypted.items() if key_id in same}
         self._keys = keys
+        if (roles := index_roles(identities.users)) != self._roles:
+            self._roles = roles
         self.identities = identities
         self.owners = {key.key_id: key.user for key in identities.keys}
         wrong = {key_id for key_id in keys.keys() - same if not _is_decryptable(keys[key_id][0], self._cipher)}

@@ -178,8 +178,9 @@ GetSubscriptionAttributes own        subscription read_only no    size  read    
 SetSubscriptionAttributes own        subscription operator  no    size  logged  no     always   none  none    same
 """)  # noqa: E501
 STS = parse_table("""
-action            permission resource role      grant admit effect create repeat route short user_policy
-GetCallerIdentity own        none     read_only no    size  read   no     always none  none  exempt
+action                    permission resource role      grant admit effect create repeat route short user_policy
+GetCallerIdentity         own        none     read_only no    size  read   no     always none  none  exempt
+AssumeRoleWithWebIdentity own        token    read_only no    size  read   no     always none  none  exempt
 """)
 ACTIONS = STS | SNS | SQS
 """All actions by name. Where SQS and SNS share a name, this has SQS's row; the two differ only in `resource` and

@@ -15,6 +15,8 @@ from enum import StrEnum
 from fnmatch import fnmatchcase
 from functools import cached_property
 from glob import escape
+from typing import Any
+from urllib.parse import quote
 
 import msgspec
 
@@ -24,6 +26,8 @@ DOT_SEGMENTS = (".", "..")
 """Names that can't be a segment of a URL's path. No new user gets one, but a store of 0.9.0 may have such a user."""
 KEY_ID = re.compile(r"[A-Za-z0-9_]{1,128}")
 DEFAULT_ACCOUNT = "000000000000"
+TEMPORARY_PREFIX = "ASIA"
+"""Begins the key id of temporary credentials."""
 
 
 class Mode(StrEnum):
@@ -103,6 +107,10 @@ class User(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def arn(self) -> str:
         return f"arn:aws:iam::{self.account}:user/{self.name}"
+
+    @property
+    def role_arn(self) -> str:
+        return f"arn:aws:iam::{self.account}:role/{self.name}"
 
     def __repr__(self) -> str:
         return f"User({self.name!r}, {self.account!r}, {self.role.value!r}, version={self.version})"
@@ -220,6 +228,14 @@ class Circumstances(msgspec.Struct, frozen=True, kw_only=True):
     """With `protocol`, the subscriber that the call is about."""
 
 
+class Session(msgspec.Struct, frozen=True):
+    """Describes temporary credentials (`cqs.auth.sessions`). Their holder has chosen `name`, so it proves nothing."""
+
+    trust: bytes
+    name: str
+    expires_s: int
+
+
 class Caller(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     """Identifies who makes a request."""
 
@@ -238,15 +254,38 @@ class Caller(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     """The user's own policy, or "" if it has none."""
     subject: str = ""
     """With temporary credentials, the subject of the token for which they were issued."""
+    session: Session | None = None
 
     @property
     def arn(self) -> str:
+        if self.session is not None:
+            return f"arn:aws:sts::{self.account}:assumed-role/{self.user}/{self.session.name}"
         return f"arn:aws:iam::{self.account}:user/{self.user}" if self.user else f"arn:aws:iam::{self.account}:root"
 
     @cached_property
     def sender_id(self) -> str:
-        """Returns the SenderId of its messages: the user's id, as on AWS, or without a user the account."""
+        """Returns the SenderId of its messages: the user's id, as on AWS, or without a user the account. With temporary
+        credentials, a colon and the percent-encoded subject follow, where AWS has the session's name."""
+        if self.subject:
+            return f"{self.user_id}:{quote(self.subject, ':/@|=+,')}"
         return self.user_id or self.account
+
+    @cached_property
+    def holder(self) -> str:
+        """Returns the key id, or for temporary credentials a name that stays the same when they are renewed."""
+        return self.sender_id if self.subject else self.key_id
+
+    @property
+    def unique_id(self) -> str:
+        """Returns what AWS calls the UserId."""
+        return self.sender_id if self.session is None else f"{self.user_id}:{self.session.name}"
+
+    @property
+    def principal_arns(self) -> tuple[str, ...]:
+        """Returns the ARNs of who it is, whatever the session: a role has its user's as well as its own."""
+        if self.session is None:
+            return (self.arn,)
+        return f"arn:aws:iam::{self.account}:role/{self.user}", f"arn:aws:iam::{self.account}:user/{self.user}"
 
 
 class Credential(msgspec.Struct, frozen=True, kw_only=True):
@@ -255,8 +294,8 @@ class Credential(msgspec.Struct, frozen=True, kw_only=True):
     key_id: str
     secret: bytes
     caller: Caller
-    session_token: str = ""
-    """If set, requests must carry it as X-Amz-Security-Token."""
+    signing_keys: dict[bytes, dict[Any, Any]] = {}
+    """The verifier's cache for temporary credentials, by service. They are too many to share that of access keys."""
 
     def __repr__(self) -> str:
         return f"Credential({self.key_id!r}, {self.caller.arn!r})"

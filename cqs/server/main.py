@@ -284,6 +284,7 @@ class _Server:
         ]
         if mode is not Mode.OPEN:
             loops += self.auth.credentials.build_loop(), self.auth.credentials.usage.build_loop()
+            loops += [self.auth.issuers.build_loop()] if self.auth.issuers.all else []
         if self.journal is not None:
             loops.append(node_parts.build_oldest_recorder(engine, self.journal).build_loop())
             loops.append(node_parts.build_census_recorder(engine, self.journal).build_loop())
@@ -608,7 +609,13 @@ async def _accept(server: _Server, stop: Shutdown) -> None:
     config, role, gateway = process.loaded.config, "active" if pair else "", pair.gateway if pair else None
     site = Site(
         wiring.build_dispatcher(
-            engine, server.auth.credentials, config, server.tracing, admission=server.admission, successor=gateway
+            engine,
+            server.auth.credentials,
+            config,
+            server.tracing,
+            admission=server.admission,
+            successor=gateway,
+            issuers=server.auth.issuers,
         ),
         why_not_ready=lambda: _why_not_ready(server, stop),
         why_not_accepting=gateway.explain_not_accepting if gateway else None,

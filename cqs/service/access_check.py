@@ -8,11 +8,13 @@ import re
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from cqs.auth import authorize, restrictions, topics
 from cqs.config import Config
 from cqs.errors import AccessDenied, IdentityError, QueueDoesNotExist
 from cqs.model.action_table import ACTIONS, SNS, UNRESTRICTED, Action, list_needed
-from cqs.model.identity import Caller, Circumstances, Mode, User
+from cqs.model.identity import Caller, Circumstances, Mode, Session, User
 from cqs.model.queue import Queue, QueueName
 from cqs.model.topic import Topic, TopicName
 from cqs.service.engine import Engine
@@ -22,6 +24,7 @@ from cqs.store.backend import Backend
 from cqs.util.net import parse_address
 
 _RESOURCE = re.compile(r"(?:arn:aws:(sqs|sns):([a-z0-9-]+):([0-9]{12}):)?([A-Za-z0-9_.-]{1,256}|\*)")
+_ANY_SESSION = Session(b"", "*", 0)
 _NOTE_IF_OPEN = ' That is with auth = "signed"; a server with auth = "open" checks nothing.'
 
 
@@ -56,8 +59,8 @@ def read_backend(backend: Backend, config: Config) -> Resources:
 async def explain_access(
     resources: Resources, user: User, request: CheckAccessRequest, home: str, now_ms: int
 ) -> CheckAccessResult:
-    """Returns whether the user may perform the action, and the reason. Raises IdentityError for a malformed question,
-    StoreUnavailable."""
+    """Returns whether the user may perform the action, and the reason. A user with a trust is judged as a role.
+    Raises IdentityError for a malformed question, StoreUnavailable."""
     named = _RESOURCE.fullmatch(request.resource)
     if named is None:
         raise IdentityError(f"{request.resource[:100]!r} is neither the name nor the ARN of a queue or topic, nor *.")
@@ -78,17 +81,22 @@ async def explain_access(
     if row.resource == "account" and row.name != "GetNodeStatistics":  # That one may be asked of a single queue.
         name = "*"
     arn = f"arn:aws:{service}:{region or resources.region}:{account or user.account}:{name}"
-    try:
-        if not user.is_enabled:
-            raise AccessDenied(f"{user.name} is disabled")
-        is_allowed, reason = True, await _explain(resources, caller, row, arn, home)
-    except AccessDenied as error:
-        is_allowed, reason = False, error.text
-    except QueueDoesNotExist:
-        is_allowed, reason = (
-            False,
-            f"No policy in force lets {user.name or user.account} see this queue of another account",
-        )
+
+    async def judge(who: Caller) -> tuple[bool, str]:
+        try:
+            if not user.is_enabled:
+                raise AccessDenied(f"{user.name} is disabled")
+            return True, await _explain(resources, who, row, arn, home)
+        except AccessDenied as error:
+            return False, error.text
+        except QueueDoesNotExist:
+            return False, f"No policy in force lets {user.name or user.account} see this queue of another account"
+
+    is_allowed, reason = with_key = await judge(caller)
+    if user.trusts:
+        is_allowed, reason = await judge(replace(caller, session=_ANY_SESSION))
+        if is_allowed is not with_key[0]:
+            reason += f". That is with temporary credentials. With an access key it is otherwise: {with_key[1]}"
     if "sns:Subscribe" in list_needed(row.name):
         reason += ". A condition on sns:Protocol or sns:Endpoint may decide otherwise for a given subscriber"
     note = _NOTE_IF_OPEN if resources.mode is Mode.OPEN else ""

@@ -10,9 +10,11 @@ import re
 from base64 import b32encode
 from functools import lru_cache
 from hashlib import sha256
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from cqs.api.request import Head, Request
+from cqs.auth.oidc.issuers import Issuers
+from cqs.auth.sessions import Sessions
 from cqs.model.identity import DEFAULT_ACCOUNT, Caller, Mode
 from cqs.model.queue import Queue
 
@@ -24,11 +26,20 @@ _FORM, _EQUALS = b"application/x-www-form-urlencoded", ord("=")
 _ACCOUNT = re.compile(rb"[0-9]{12}")
 
 
+class Federation(NamedTuple):
+    """Holds what verifies the tokens of workloads, and what issues temporary credentials for them."""
+
+    issuers: Issuers
+    sessions: Sessions
+
+
 class Access(Protocol):
     """Authenticates and authorizes a call before anything else happens. Performs no I/O."""
 
     mode: Mode
     """The authentication mode, by which `cqs.auth.topics` authorizes calls on topics."""
+    federation: Federation | None
+    """Serves AssumeRoleWithWebIdentity, except in open mode."""
 
     def authenticate(self, request: Request, head: Head, signing_name: str) -> Caller:
         """Returns who makes the request. `signing_name` is "sqs", "sns" or "sts". Repeated calls of one caller get
@@ -40,7 +51,7 @@ class Access(Protocol):
 
     def renewed(self, caller: Caller) -> Caller:
         """Returns the caller as of now and without circumstances, for a call that has waited. Raises what
-        `authenticate` would raise now."""
+        `authenticate` would raise now, except that temporary credentials may have expired meanwhile."""
 
     def authorize_call(self, caller: Caller, action: str) -> None:
         """Checks that the caller may use this action at all, on any queue. Raises AccessDenied."""
@@ -57,6 +68,7 @@ class OpenAccess:
     """Accepts any credentials, or none."""
 
     mode = Mode.OPEN
+    federation: Federation | None = None
 
     def __init__(self, default_account: str = DEFAULT_ACCOUNT) -> None:
         self._default = _build_caller(default_account)

@@ -16,12 +16,12 @@ from operator import attrgetter
 
 import msgspec
 
-from cqs.api.auth.access import Access, OpenAccess
+from cqs.api.auth.access import Access, Federation, OpenAccess
 from cqs.api.auth.sigv4 import Verifier
 from cqs.api.request import Head, Request
 from cqs.auth.authorize import authorize_account, authorize_own_queue, authorize_queue, authorize_server
 from cqs.auth.credentials import Credentials
-from cqs.auth.key_usage import KeyUsage
+from cqs.auth.oidc.issuers import Issuers
 from cqs.errors import InvalidClientTokenId, QueueDoesNotExist
 from cqs.model.action_table import ACTIONS, is_in_role
 from cqs.model.identity import DEFAULT_ACCOUNT, Caller, Circumstances, Mode, Role
@@ -139,10 +139,14 @@ class SignedAccess:
 
     mode = Mode.SIGNED
 
-    def __init__(self, verifier: Verifier, usage: KeyUsage, clock: Clock, proxies: Proxies, home: str) -> None:
+    def __init__(
+        self, verifier: Verifier, credentials: Credentials, issuers: Issuers, clock: Clock, proxies: Proxies, home: str
+    ) -> None:
         """`home`: the server's own account."""
         self._verifier = verifier
-        self._used_ms = usage.unsaved_ms
+        self._used_ms = credentials.usage.unsaved_ms
+        self._renew_session = credentials.sessions.renew
+        self.federation: Federation | None = Federation(issuers, credentials.sessions)
         self._find_verifier = cache(verifier.copy_for)
         self._clock = clock
         self._proxies = proxies
@@ -157,7 +161,9 @@ class SignedAccess:
         verifier = self._find_verifier(signing_name)
         indexed = request.complete_head()
         base = verifier.verify(request.method, request.target, request.headers, request.body, host, indexed).caller
-        now_ms = self._used_ms[base.key_id] = self._clock.now_ms()
+        now_ms = self._clock.now_ms()
+        if base.session is None:
+            self._used_ms[base.key_id] = now_ms
         if not (self._is_enforced or base.policy):
             return base
         return self._find_circumstances(base, request, head, now_ms)
@@ -179,6 +185,8 @@ class SignedAccess:
         return caller
 
     def renewed(self, caller: Caller) -> Caller:
+        if caller.session is not None:
+            return self._renew_session(caller)
         present = self._verifier.present(caller.key_id).caller
         if _identify(present) != _identify(caller):
             raise InvalidClientTokenId
@@ -220,6 +228,7 @@ def build_access(
     region: str | None = None,
     default_account: str = DEFAULT_ACCOUNT,
     proxies: Sequence[Network] = (),
+    issuers: Issuers | None = None,
     is_verbose: bool = False,
 ) -> Access:
     """Returns the access control for a mode. Without a `region`, signatures for any region are accepted. With
@@ -228,7 +237,7 @@ def build_access(
         return OpenAccess(default_account)
     verifier = Verifier(credentials, clock, region=region, is_verbose=is_verbose)
     kind = SignedAccess if mode is Mode.SIGNED else EnforcedAccess
-    return kind(verifier, credentials.usage, clock, Proxies(proxies), default_account)
+    return kind(verifier, credentials, issuers or Issuers((), clock), clock, Proxies(proxies), default_account)
 
 
 def _forwarded_for(request: Request, head: Head) -> bytes | None:

@@ -18,6 +18,7 @@ from cqs.api.proxy_hints import explain_mismatch
 from cqs.api.request import Head, Request
 from cqs.api.urls import parse_path
 from cqs.auth.accounts import Accounts
+from cqs.model.identity import Caller
 from cqs.util.clock import Clock
 from cqs.util.token_bucket import TokenBuckets
 
@@ -30,6 +31,8 @@ _EXPLAINED = (errors.AccessDenied, errors.SignatureDoesNotMatch)
 _REFUSALS = (
     *_EXPLAINED,
     errors.InvalidClientTokenId,
+    errors.ExpiredToken,
+    errors.WebIdentityRefused,
     errors.IncompleteSignature,
     errors.MissingAuthenticationToken,
     errors.RequestExpired,
@@ -38,7 +41,7 @@ _MISMATCH = errors.SignatureDoesNotMatch().text
 _HOST = re.compile(r"[A-Za-z0-9._:\[\]-]{1,260}")
 _PATH = re.compile(r"[A-Za-z0-9_./-]{1,400}")
 _USUAL_KEY_ID = re.compile(r"[A-Z0-9_]{0,24}")
-_MEMBER = rb"(?:Queue(?:Url|Name)|(?:Topic|Target|Source|Resource|Subscription)Arn)"
+_MEMBER = rb"(?:Queue(?:Url|Name)|(?:Topic|Target|Source|Resource|Subscription|Role)Arn)"
 _NAMED = re.compile(rb'"%b"\s*:\s*"([^"]+)"|[?&]%b=([^&]+)' % (_MEMBER, _MEMBER))
 _RESOURCE = re.compile(r"(?:https?://[^/]*)?([A-Za-z0-9_.:/-]{1,400})")
 _log = structlog.get_logger("cqs.api")
@@ -59,13 +62,14 @@ class RefusalLog:
         self._declined_of_key = TokenBuckets(KEY_LINES_PER_S, KEY_LINES_AT_ONCE)
         self._declined_suppressed = 0
 
-    def log_declined(self, error: Exception, request: Request, head: Head, request_id: str, action: str) -> None:
+    def log_declined(
+        self, error: Exception, request: Request, head: Head, request_id: str, action: str, caller: Caller | None = None
+    ) -> None:
         """Logs an optional call that `log` would call refused, once an hour for each key, action, resource and
         address. So a client that calls its probes optional still shows in the log."""
         if not (isinstance(error, _REFUSALS) or (isinstance(error, errors.QueueDoesNotExist) and error.is_hidden)):
             return
-        key_id = read_key(request, head, SEARCHED_BYTES).decode("latin-1")
-        user = self._accounts.get_key_owner(key_id) if self._accounts else ""
+        key_id, user, allowance = self._identify(request, head, caller)
         fields = {
             "key_id": key_id if user else "",
             "user": user,
@@ -75,29 +79,34 @@ class RefusalLog:
         }
         if (call := tuple(fields.values())) in self._declined:
             return
-        if self._declined_of_key.take(fields["key_id"], self._clock.now_ms()):
+        if self._declined_of_key.take(allowance, self._clock.now_ms()):
             self._declined_suppressed += 1
             return
         more = {"untold": self._declined_suppressed} if self._declined_suppressed else {}
         self._declined[call], self._declined_suppressed = True, 0
         _log.info("optional_call_declined", request_id=request_id, **fields, **more)
 
-    def log(self, error: Exception, request: Request, head: Head, request_id: str, action: str) -> None:
+    def log(
+        self, error: Exception, request: Request, head: Head, request_id: str, action: str, caller: Caller | None = None
+    ) -> None:
         """Logs who was refused, and why. Does nothing unless the error is a refusal."""
         if isinstance(error, errors.QueueDoesNotExist) and error.is_hidden:
             error = errors.AccessDenied("The queue is another account's. The caller was told that it does not exist.")
         if not isinstance(error, _REFUSALS):
             return
-        key_id = read_key(request, head, SEARCHED_BYTES).decode("latin-1")
-        user = self._accounts.get_key_owner(key_id) if self._accounts else ""
+        key_id, user, allowance = self._identify(request, head, caller)
         kind, now_ms = type(error).__name__, self._clock.now_ms()
-        if self._of_key.take(f"{kind} {key_id if user else ''}", now_ms) or self._of_all.take("", now_ms):
+        if self._of_key.take(f"{kind} {allowance}", now_ms) or self._of_all.take("", now_ms):
             self._suppressed += 1
             return
         more: dict[str, object] = {"untold": self._suppressed} if self._suppressed else {}
         self._suppressed = 0
         if isinstance(error, _EXPLAINED):
             more["reason"] = error.text[:REASON_MAX].partition("\n")[0]
+        elif isinstance(error, errors.WebIdentityRefused):
+            more["reason"] = error.reason[:REASON_MAX]
+        if caller is not None and caller.subject:
+            more["subject"] = caller.subject
         if error.text.startswith(_MISMATCH):
             more |= self._describe_mismatch(request, head)
         if not (user or _USUAL_KEY_ID.fullmatch(key_id)):  # A client may have swapped its id and its secret.
@@ -113,6 +122,15 @@ class RefusalLog:
             address=self._proxies.source_ip(request, head) or "",
             **more,
         )
+
+    def _identify(self, request: Request, head: Head, caller: Caller | None) -> tuple[str, str, str]:
+        """Returns the key id that the request claims, its user if that is known, and whose allowance of lines it uses.
+        All sessions of a role share one, since a role can have any number of them."""
+        if caller is not None and caller.subject:
+            return caller.key_id, caller.user, caller.user_id
+        key_id = read_key(request, head, SEARCHED_BYTES).decode("latin-1")
+        user = self._accounts.get_key_owner(key_id) if self._accounts else ""
+        return key_id, user, key_id if user else ""
 
     def _describe_mismatch(self, request: Request, head: Head) -> dict[str, str]:
         """Returns the host and path for which the signature was checked, if they are well-formed, and a hint."""

@@ -42,12 +42,11 @@ SIGNATURE_LENGTH = 64
 SKEW_S_MAX = 900
 SKEW_MS_MAX = SKEW_S_MAX * 1_000
 EXPIRES_S_MAX = 604_800
-SIGNING_KEYS_MAX = 4_096
+SIGNING_KEYS_MAX, SESSION_SIGNING_KEYS_MAX = 4_096, 4
 
 _PAYLOAD = b"x-amz-content-sha256"
 _TERMINATOR = b"aws4_request"
 _EXPIRES = re.compile(rb"[0-9]{1,6}")
-_NO_SESSIONS = "Session tokens are not known to this server: sign with a long-term access key."
 _DUMMY = Credential(key_id="", secret=b"a secret that no client has", caller=Caller(account=""))
 
 
@@ -70,8 +69,22 @@ class SigningKey:
         return outer.hexdigest()
 
 
+type _SigningKeys = dict[tuple[str, bytes], tuple[bytes, SigningKey]]
+"""Signing keys with their secrets, by key id and scope."""
+
+
+class Sessions(Protocol):
+    """Looks up temporary credentials for the verifier."""
+
+    def find(self, key_id: str, token: bytes) -> Credential:
+        """Returns the credentials. Raises InvalidClientTokenId, ExpiredToken."""
+
+
 class Credentials(Protocol):
     """Looks up access keys for the verifier."""
+
+    @property
+    def sessions(self) -> Sessions: ...
 
     def find(self, key_id: str) -> Credential | None:
         """Returns the key, or None when it is unknown or disabled."""
@@ -96,7 +109,7 @@ class Verifier:
         self._region = None if region is None else region.encode()
         self._service = service.encode()
         self._is_verbose = is_verbose
-        self._keys: dict[tuple[str, bytes], tuple[bytes, SigningKey]] = {}
+        self._keys: _SigningKeys = {}
 
     def copy_for(self, service: str) -> Verifier:
         """Returns a copy of this verifier for requests that are signed for another service."""
@@ -118,8 +131,8 @@ class Verifier:
         is repeated.
 
         Raises MissingAuthenticationToken (unsigned), IncompleteSignature (malformed, or Version 2), RequestExpired (a
-        presigned URL), InvalidClientTokenId (unknown or disabled key, wrong session token), SignatureDoesNotMatch (all
-        else, such as a wrong clock)."""
+        presigned URL), InvalidClientTokenId (unknown or disabled key, wrong session token), ExpiredToken,
+        SignatureDoesNotMatch (all else, such as a wrong clock)."""
         values = by_name(headers) if head is None else head
         if host is not None:
             values = {**values, b"host": host}
@@ -190,20 +203,22 @@ class Verifier:
             raise SignatureDoesNotMatch("The body must be signed: x-amz-content-sha256 must be its SHA-256.")
         canonical = claim.signed.canonical(target_lines, values, hexlify(sha256(body).digest()))
         to_sign = preamble + hexlify(sha256(canonical).digest())
-        credential = self._credentials.find(claim.key_id)
+        if token is None:
+            credential, keys = self._credentials.find(claim.key_id), self._keys
+        else:
+            credential = self._credentials.sessions.find(claim.key_id, token)
+            keys = credential.signing_keys[self._service]
         if not is_same_day:
             raise self._wrong_scope(claim, time)
         signer = credential or _DUMMY
-        secret, key = self._keys.get((signer.key_id, claim.scope), (None, None))
+        secret, key = keys.get((signer.key_id, claim.scope), (None, None))
         if key is None or secret is not signer.secret:
-            key = self._derive_key(signer, claim, time)
+            key = self._derive_key(signer, claim, time, keys)
         is_equal = hmac.compare_digest(key.sign(to_sign).encode(), signature)
         if credential is None:
-            raise InvalidClientTokenId().hinted(_NO_SESSIONS if token else "")
+            raise InvalidClientTokenId
         if not is_equal:
             raise self._mismatch(canonical, to_sign)
-        if token is not None or credential.session_token:
-            _check_session(credential, token)
         return credential
 
     def _wrong_scope(self, claim: Claim, time: Timestamp) -> SignatureDoesNotMatch:
@@ -219,7 +234,7 @@ class Verifier:
             return SignatureDoesNotMatch(f"Credential should be scoped to correct service: '{self._service.decode()}'.")
         return SignatureDoesNotMatch("Credential should be scoped with a valid terminator: 'aws4_request'.")
 
-    def _derive_key(self, credential: Credential, claim: Claim, time: Timestamp) -> SigningKey:
+    def _derive_key(self, credential: Credential, claim: Claim, time: Timestamp, keys: _SigningKeys) -> SigningKey:
         """Returns the signing key for the claim's scope, and caches it with its secret, so that a scope is checked once
         for each secret. Raises SignatureDoesNotMatch when the scope is not one of this server."""
         name = (credential.key_id, claim.scope)
@@ -227,10 +242,10 @@ class Verifier:
         if not (claim.service == self._service and claim.terminator == _TERMINATOR and is_any_region):
             raise self._wrong_scope(claim, time)
         key = SigningKey(credential.secret, claim.day, claim.region, self._service)
-        self._keys.pop(name, None)
-        if len(self._keys) >= SIGNING_KEYS_MAX:
-            del self._keys[next(iter(self._keys))]
-        self._keys[name] = (credential.secret, key)
+        keys.pop(name, None)
+        if len(keys) >= (SIGNING_KEYS_MAX if keys is self._keys else SESSION_SIGNING_KEYS_MAX):
+            del keys[next(iter(keys))]
+        keys[name] = (credential.secret, key)
         return key
 
     def _mismatch(self, canonical: bytes, to_sign: bytes) -> SignatureDoesNotMatch:
@@ -254,11 +269,3 @@ def _skew_error(time: Timestamp, now_ms: int) -> SignatureDoesNotMatch:
         return SignatureDoesNotMatch(f"Signature expired: {signed} is now earlier than {limit}")
     limit = f"{sigv4_parser.format_timestamp(now_s + SKEW_S_MAX)} ({sigv4_parser.format_timestamp(now_s)} + 15 min.)"
     return SignatureDoesNotMatch(f"Signature not yet current: {signed} is still later than {limit}")
-
-
-def _check_session(credential: Credential, token: bytes | None) -> None:
-    if not credential.session_token:
-        if token is not None:
-            raise InvalidClientTokenId().hinted(_NO_SESSIONS)
-    elif token is None or not hmac.compare_digest(credential.session_token.encode(), token):
-        raise InvalidClientTokenId

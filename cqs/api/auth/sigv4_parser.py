@@ -135,6 +135,7 @@ _SIGNED_NAMES = re.compile(rb"[!#$%&'*+.^_`|~0-9a-z-]+(;[!#$%&'*+.^_`|~0-9a-z-]+
 _VISIBLE = re.compile(rb"[!-~]+")
 _SEPARATOR = re.compile(rb" *, *| +")
 _INNER_SIGNATURE = re.compile(rb"(?<=[ ,])Signature=([0-9a-f]{64})[ ,]+")
+_TEMPORARY = re.compile(rb"AWS4-HMAC-SHA256 Credential=(ASIA[A-Z2-7]{16})(?=/)")
 _TIME_FORMAT = "%Y%m%dT%H%M%SZ"
 _MEMBERS = (
     "X-Amz-Algorithm",
@@ -261,7 +262,11 @@ def parse_dated_claim(claim_text: bytes, values: Head) -> DatedClaim:
 
 @lru_cache(maxsize=1_024)
 def _parse_dated_claim(claim_text: bytes, date: bytes) -> DatedClaim:
-    claim = parse_authorization(claim_text)
+    if temporary := _TEMPORARY.match(claim_text):  # Sessions are many, so they share one parsed claim.
+        shared = parse_authorization(claim_text.replace(temporary[1], b"ASIA", 1))
+        claim = Claim(temporary[1].decode(), *shared[1:])
+    else:
+        claim = parse_authorization(claim_text)
     if b"x-amz-date" not in claim.signed.names:
         raise IncompleteSignature("The date used, 'x-amz-date', must be a 'SignedHeader'.")
     return date_claim(claim, parse_timestamp(date.strip()))

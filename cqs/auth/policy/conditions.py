@@ -50,16 +50,20 @@ class Kind(Enum):
     BINARY = "Binary"
 
 
+type Fact = str | tuple[str, ...] | None
+"""The value of a key in a request. Several texts are names of the same caller, and a match of any one counts."""
+
+
 @dataclass(frozen=True, slots=True)
 class Key:
     """Describes a condition key: its name, the types it may be compared as, and its value for a caller."""
 
     name: str
     kinds: frozenset[Kind]
-    value_of: Callable[[Caller], str | None] = field(compare=False)
+    value_of: Callable[[Caller], Fact] = field(compare=False)
 
 
-def _key(name: str, kinds: set[Kind], value_of: Callable[[Caller], str | None]) -> tuple[str, Key]:
+def _key(name: str, kinds: set[Kind], value_of: Callable[[Caller], Fact]) -> tuple[str, Key]:
     return name.lower(), Key(name, frozenset(kinds), value_of)
 
 
@@ -92,13 +96,21 @@ KEYS = dict(
         _key("aws:SourceArn", {Kind.ARN, Kind.STRING}, lambda caller: caller.circumstances.source_arn),
         _key("aws:SourceAccount", {Kind.STRING, Kind.NUMERIC}, _source_account),
         _key("aws:SourceOwner", {Kind.STRING, Kind.NUMERIC}, _source_account),
-        _key("aws:PrincipalArn", {Kind.ARN, Kind.STRING}, lambda caller: None if caller.service else caller.arn),
+        _key(
+            "aws:PrincipalArn",
+            {Kind.ARN, Kind.STRING},
+            lambda caller: None if caller.service else caller.principal_arns,
+        ),
         _key("aws:PrincipalAccount", {Kind.STRING, Kind.NUMERIC}, lambda caller: caller.account or None),
         _key("aws:PrincipalIsAWSService", {Kind.BOOL, Kind.STRING}, lambda caller: str(bool(caller.service)).lower()),
         _key("aws:PrincipalServiceName", {Kind.STRING}, lambda caller: caller.service or None),
         _key("aws:ViaAWSService", {Kind.BOOL, Kind.STRING}, lambda _: "false"),
         _key("aws:username", {Kind.STRING}, lambda caller: caller.user or None),
-        _key("aws:userid", {Kind.STRING}, lambda caller: caller.user_id or None),
+        _key(
+            "aws:userid",
+            {Kind.STRING},
+            lambda caller: (caller.unique_id, caller.user_id) if caller.session else caller.user_id or None,
+        ),
         _key("aws:UserAgent", {Kind.STRING}, lambda caller: caller.circumstances.user_agent),
         _key("aws:Referer", {Kind.STRING}, lambda caller: caller.circumstances.referer),
         _key("sns:Protocol", {Kind.STRING}, lambda caller: caller.circumstances.protocol),
@@ -140,7 +152,7 @@ class Condition:
     values: tuple[Value, ...]
     holds_without: bool
     """Whether the condition holds for a request that lacks the key."""
-    _known: dict[str | None, bool] = field(default_factory=dict, compare=False, repr=False)
+    _known: dict[Fact, bool] = field(default_factory=dict, compare=False, repr=False)
     """Results for values in requests: clients send the same values again, as do requests within one second."""
 
     def holds(self, caller: Caller) -> bool:
@@ -155,16 +167,16 @@ class Condition:
                 self._known[text] = found
         return found
 
-    def _holds(self, text: str | None) -> bool:
+    def _holds(self, text: Fact) -> bool:
         if self.operator is None:
             return (text is None) in self.values
         if text is None:
             return self.holds_without
         try:
-            asked = self.operator.read_request(text)
+            asked = [self.operator.read_request(one) for one in ((text,) if isinstance(text, str) else text)]
         except ValueError:
             return self.holds_without
-        is_met = any(self.operator.test(asked, value) for value in self.values)
+        is_met = any(self.operator.test(one, value) for one in asked for value in self.values)
         return is_met is not self.operator.is_negated
 
 

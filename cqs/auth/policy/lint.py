@@ -1,6 +1,7 @@
 """Warns of a policy's Deny statements that can never match, wholly or in part. AWS and CQS accept such a statement, but
 its author believes in a protection that is not there. The warnings are safe to print."""
 
+import re
 from collections.abc import Collection, Iterator
 
 from cqs.auth.policy import identity, parser
@@ -27,6 +28,8 @@ _ASKED_OF_RESOURCE = {
 }
 """The permissions about which each action asks the policy of its queue or topic."""
 _ARN_FIELDS = ("arn", "partition", "service", "region", "account", "name")
+_OF_USER = re.compile(r"arn:aws:(?:iam::(\w+):(?:user|role)/([^/]+)|sts::(\w+):assumed-role/([^/]+)/[^/]+)")
+"""Matches the ARN of a user, of its role and of a session, with the account and the user's name."""
 _NOBODY, _TOPICS = Caller(account=""), Caller(account="", service=SERVICE)
 
 
@@ -122,9 +125,10 @@ def _check_resource_deny(deny: Statement, arn: str, principals: Collection[str] 
 def _can_call(principal: Principal, known: Collection[str] | None) -> bool:
     if principal.covers(_TOPICS):
         return True
-    if known is None:
-        return bool(principal.account) or (":user/" in principal.arn and principal.arn.count("/") == 1)
-    return (principal.account or principal.arn) in known
+    name = principal.account
+    if user := _OF_USER.fullmatch(principal.arn):
+        name = "arn:aws:iam::{}:user/{}".format(*filter(None, user.groups()))
+    return bool(name) and (known is None or name in known)
 
 
 def _check_conditions(deny: Statement, denied: Collection[str], *, is_for_topics: bool) -> Iterator[str]:

@@ -15,8 +15,8 @@ from cqs.auth.policy.conditions import Condition, Glob
 from cqs.model.identity import Caller
 
 MATCHES_CACHED_MAX = 256
-_Call = tuple[str, str, str, str]
-"""Permission, resource, account and user."""
+_Call = tuple[str, str, str, str, str | bool]
+"""Permission, resource, account, user, and whether it is a session, or its ARN if a statement names that."""
 
 
 class Verdict(Enum):
@@ -30,7 +30,7 @@ class Verdict(Enum):
 @dataclass(frozen=True, slots=True)
 class Principal:
     """Tells whom a statement names: everybody, an account with all its users, one ARN, or a service; with none of
-    these, no caller."""
+    these, no caller. The ARN of a user or of its role takes in all sessions of that role."""
 
     account: str = ""
     arn: str = ""
@@ -42,7 +42,9 @@ class Principal:
             return True
         if caller.service:
             return caller.service == self.service
-        return caller.account == self.account if self.account else caller.arn == self.arn
+        if self.account:
+            return caller.account == self.account
+        return caller.arn == self.arn or (caller.session is not None and self.arn in caller.principal_arns)
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,6 +95,10 @@ class Policy:
     _matching: dict[_Call, tuple[Statement, ...]] = field(default_factory=dict, compare=False, repr=False)
     """Cache of the statements that match a call, conditions aside: the same few users make the same few calls all
     day."""
+    _arns: frozenset[str] = field(init=False, compare=False, repr=False)
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "_arns", frozenset(one.arn for each in self.statements for one in each.principals))
 
     def verdict(self, caller: Caller, permission: str, resource: str) -> Verdict:
         """Returns the verdict on the caller performing `permission` ("SendMessage") on what has the ARN `resource`."""
@@ -103,7 +109,8 @@ class Policy:
 
     def list_applying(self, caller: Caller, permission: str, resource: str) -> list[Statement]:
         """Returns the statements that match the call and whose conditions hold."""
-        call = permission, resource, caller.account, caller.user
+        session = caller.session is not None and (caller.arn if caller.arn in self._arns else True)
+        call = permission, resource, caller.account, caller.user, session
         matching = self._matching.get(call)
         if matching is None:
             if len(self._matching) >= MATCHES_CACHED_MAX:

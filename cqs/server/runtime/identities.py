@@ -21,6 +21,7 @@ from cqs.auth.accounts import Accounts
 from cqs.auth.credentials import Credentials, find_undecryptable, usable_keys
 from cqs.auth.encryption import KEY_BYTES, Cipher, DecryptionFailed, parse_master_keys, read_or_make_master_keys
 from cqs.auth.key_ring import NOT_DECRYPTED, KeyRing, is_locked, list_data_keys, list_locked, list_sealing_keys
+from cqs.auth.oidc.issuers import Issuers
 from cqs.auth.passwords import Passwords
 from cqs.config import Config
 from cqs.config.data_dir import MASTER_KEY_FILE, resolve_data_dir
@@ -30,7 +31,7 @@ from cqs.server.runtime.backends import build_backend, find_backend
 from cqs.store.backend import Backend, MemoryBackend
 from cqs.store.identity import IdentityStore, MemoryIdentities
 from cqs.util import files
-from cqs.util.clock import Clock
+from cqs.util.clock import Clock, SystemClock
 
 _log = structlog.get_logger("cqs.identities")
 
@@ -45,6 +46,8 @@ class AuthServices:
     key_ring: KeyRing = field(default_factory=KeyRing)
     """Encrypts the server's own secrets. It has no master key if another server, or the next start, could not decrypt
     them."""
+    issuers: Issuers = field(default_factory=lambda: Issuers((), SystemClock()))
+    """Verifies the tokens with which workloads assume roles."""
 
 
 async def load_identities(config: Config, backend: Backend, clock: Clock) -> AuthServices:
@@ -54,7 +57,7 @@ async def load_identities(config: Config, backend: Backend, clock: Clock) -> Aut
     stored = await identities.identities()
     check_data_keys(config, stored)
     problem = (find_key_problem if backend.election else check_master_key)(config, stored)
-    services = _build_services(config, backend, identities, clock)
+    services = _build_services(config, backend, identities, clock, store_secret=await backend.store.secret())
     await services.credentials.refresh()
     if config.security.auth == "open" and any(user.policy for user in services.credentials.identities.users):
         _log.warning("policies_not_applied", hint='with auth = "open" anybody may do anything; set auth = "signed"')
@@ -62,7 +65,8 @@ async def load_identities(config: Config, backend: Backend, clock: Clock) -> Aut
         _log.warning("access_keys_undecryptable", reason=problem)
     is_common = bool(config.security.master_key) or not backend.is_shared  # Or each server has made up its own.
     may_seal = backend.is_durable and is_common
-    return replace(services, key_ring=services.accounts.key_ring if may_seal else KeyRing(identities))
+    key_ring = services.accounts.key_ring if may_seal else KeyRing(identities)
+    return replace(services, key_ring=key_ring, issuers=Issuers(config.security.oidc_issuers, clock))
 
 
 def build_configured_cipher(config: Config) -> Cipher | None:
@@ -226,10 +230,15 @@ def _lacks_own_file(config: Config, backend: Backend) -> bool:
 
 
 def _build_services(
-    config: Config, backend: Backend, identities: IdentityStore, clock: Clock, master_keys: Sequence[bytes] = ()
+    config: Config,
+    backend: Backend,
+    identities: IdentityStore,
+    clock: Clock,
+    master_keys: Sequence[bytes] = (),
+    store_secret: bytes = b"",
 ) -> AuthServices:
     cipher = Cipher(master_keys or _master_keys(config))
-    credentials = Credentials(identities, cipher, clock)
+    credentials = Credentials(identities, cipher, clock, store_secret=store_secret)
     accounts = Accounts(identities, cipher, Passwords(), clock, credentials, config.behaviour.account, backend.require)
     return AuthServices(accounts, credentials)
 

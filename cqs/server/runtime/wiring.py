@@ -29,6 +29,7 @@ from cqs.api.urls import BaseUrls
 from cqs.auth.accounts import Accounts
 from cqs.auth.credentials import Credentials
 from cqs.auth.key_ring import KeyRing
+from cqs.auth.oidc.issuers import Issuers
 from cqs.cache.interface import QueueCache
 from cqs.cache.long_poll import Waiters
 from cqs.cluster.cluster import Cluster
@@ -382,6 +383,7 @@ def build_dispatcher(
     *,
     admission: Admission | None = None,
     successor: Successor | None = None,
+    issuers: Issuers | None = None,
 ) -> Dispatcher:
     """Builds the dispatcher of API calls, with the configured authentication and limits. Clients sign by the real time,
     also where a test moves the engine's clock."""
@@ -392,6 +394,7 @@ def build_dispatcher(
         SystemClock() if engine.cluster.election is None else engine.clock,
         default_account=config.behaviour.account,
         proxies=security.trusted_proxies,
+        issuers=issuers,
         is_verbose=config.logging.log_level == "debug",
     )
     admission = admission or build_admission(config)

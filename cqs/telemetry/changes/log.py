@@ -66,6 +66,8 @@ class Actor(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The account of the user who did it."""
     address: str = ""
     key_id: str = ""
+    subject: str = ""
+    """With temporary credentials, the subject of the token for which they were issued."""
     via: str = ""
     """How the change reached the server, as a `Via`. It is "" in the lines of versions that recorded only the
     console."""
@@ -83,7 +85,7 @@ class ChangeRecord(Actor, frozen=True, kw_only=True, omit_defaults=True):
     """Why it failed, or "" if it was done."""
 
     def matches(self, words: list[str]) -> bool:
-        actor = f"{self.who} {self.role} {self.address} {self.key_id} {self.via}"
+        actor = f"{self.who} {self.role} {self.address} {self.key_id} {self.subject} {self.via}"
         text = f"{actor} {self.action} {self.target} {self.detail} {self.error}".casefold()
         return all(word in text for word in words)
 

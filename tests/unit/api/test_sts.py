@@ -69,7 +69,7 @@ async def test_other_action_is_told_what_there_is(action):
 
 
 def test_metrics_have_room_for_the_actions_of_all_services():
-    served = [*operations.EXTENDED.values(), *operations.SNS, operations.GET_CALLER_IDENTITY]
+    served = [*operations.EXTENDED.values(), *operations.SNS, *operations.STS]
 
     assert len({UNREADABLE, *(one.name for one in served)}) <= ACTIONS_MAX
 

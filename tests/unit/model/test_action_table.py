@@ -97,7 +97,13 @@ def test_extension_counts_as_actions_of_aws_and_those_as_themselves():
 
 
 def test_no_further_action_is_exempt_from_a_users_policy():
-    assert sorted(UNRESTRICTED) == ["ConfirmSubscription", "DescribeCluster", "GetCallerIdentity", "HealthCheck"]
+    assert sorted(UNRESTRICTED) == [
+        "AssumeRoleWithWebIdentity",
+        "ConfirmSubscription",
+        "DescribeCluster",
+        "GetCallerIdentity",
+        "HealthCheck",
+    ]
 
 
 def test_rows_of_one_name_agree_where_the_family_is_not_known():

@@ -2,8 +2,10 @@
 
 import hashlib
 import hmac
+from collections import defaultdict
 from collections.abc import Callable
 from datetime import UTC, datetime
+from types import SimpleNamespace
 from typing import NamedTuple
 from unittest import mock
 from urllib.parse import urlsplit
@@ -11,8 +13,10 @@ from urllib.parse import urlsplit
 from botocore import auth as botocore_auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials as BotocoreCredentials
+from msgspec.structs import replace
 
 from cqs.api.auth.sigv4 import Verifier
+from cqs.errors import InvalidClientTokenId
 from cqs.model.identity import Caller, Credential
 from cqs.testing.clock import ManualClock
 
@@ -32,13 +36,20 @@ class Raw(NamedTuple):
 
 
 class Keys:
-    """Access keys that tests change as they like."""
+    """Access keys that tests change as they like. With `token`, they are also temporary credentials."""
 
-    def __init__(self, *credentials: Credential) -> None:
+    def __init__(self, *credentials: Credential, token: str = "") -> None:
+        self.token = token.encode()
+        self.sessions = SimpleNamespace(find=self.find_session)
         self.known = {credential.key_id: credential for credential in credentials}
 
     def find(self, key_id: str) -> Credential | None:
         return self.known.get(key_id)
+
+    def find_session(self, key_id, token):
+        if token != self.token:
+            raise InvalidClientTokenId
+        return replace(self.known[key_id], signing_keys=defaultdict(dict))
 
 
 def verifier(

@@ -317,18 +317,12 @@ def test_kept_signing_keys_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize("expires_s", [None, 60], ids=["header", "presigned"])
-def test_session_token_is_refused_clearly_unless_the_key_has_it(expires_s: int | None) -> None:
-    raw = sign(token="session", expires_s=expires_s)
+def test_session_token_selects_temporary_credentials(expires_s: int | None) -> None:
+    carrying = verifier(keys=Keys(ALICE, token="session"))
 
-    with pytest.raises(InvalidClientTokenId, match="Session tokens are not known"):
-        verifier().verify(*raw)
-    with pytest.raises(InvalidClientTokenId, match="Session tokens are not known"):
-        verifier(keys=Keys()).verify(*raw)
-    carrying = Keys(msgspec.structs.replace(ALICE, session_token="session"))
-    assert verifier(keys=carrying).verify(*raw).key_id == KEY_ID
-    for other in (sign(token="other", expires_s=expires_s), sign(expires_s=expires_s)):
-        with pytest.raises(InvalidClientTokenId, match="security token"):
-            verifier(keys=carrying).verify(*other)
+    assert carrying.verify(*sign(token="session", expires_s=expires_s)).key_id == KEY_ID
+    with pytest.raises(InvalidClientTokenId, match="security token"):
+        carrying.verify(*sign(token="other", expires_s=expires_s))
 
 
 @pytest.mark.parametrize("declared", ["UNSIGNED-PAYLOAD", "STREAMING-AWS4-HMAC-SHA256-PAYLOAD"])
@@ -545,9 +539,9 @@ def test_repeat_grows_old_as_any_request(warm: Verifier, clock: ManualClock) -> 
 
 
 def test_session_token_is_checked_every_time(clock: Clock) -> None:
-    keys = Keys(msgspec.structs.replace(ALICE, session_token="right"))
+    keys = Keys(ALICE, token="right")
     verifier = Verifier(keys, clock, region="us-east-1")
-    assert verified(verifier, sign(headers=SEND, token="right")).session_token == "right"
+    assert verified(verifier, sign(headers=SEND, token="right")).key_id == KEY_ID
 
     with pytest.raises(InvalidClientTokenId):
         verified(verifier, sign(headers=SEND, token="wrong"))

@@ -44,7 +44,7 @@ VECTORS = msgspec.json.decode((ROOT / "tests/data/sigv4/vectors.json").read_byte
 def test_published_signature_is_accepted(vector: Vector) -> None:
     headers = [(name.encode(), value.encode()) for name, value in vector.headers]
     token = dict(vector.headers).get("X-Amz-Security-Token", "")
-    keys = Keys(msgspec.structs.replace(ALICE, session_token=token))
+    keys = Keys(ALICE, token=token)
     day, region, service, _ = vector.scope.split("/")
     claim = f"AWS4-HMAC-SHA256 Credential={KEY_ID}/{vector.scope}, SignedHeaders={vector.signed}, Signature="
     now_s = {"20150830": 1_440_938_160, "20110909": 1_315_611_360}[day]
