@@ -43,7 +43,7 @@ def parse_entry(text: str) -> IssuerEntry:
     if "keys" in files and (len(files) > 1 or url == KUBERNETES):
         raise values.Unusable("keys= needs the issuer's URL and no other option, since CQS then calls nobody")
     if url != KUBERNETES:
-        if not re.fullmatch(r"https?://[^\s/?#@;]+(/[^\s?#;]*)?", url) or urlsplit(url).port == 0:
+        if not re.fullmatch(r"https?://(?!:)[^\s/?#@;]+(/[^\s?#;]*)?", url) or urlsplit(url).port == 0:
             raise ValueError
         if "/.well-known/" in url:
             raise values.Unusable("give the issuer as its tokens name it, without /.well-known/…")

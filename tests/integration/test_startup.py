@@ -17,6 +17,7 @@ from tests.support.waiting import wait_until
 pytestmark = pytest.mark.slow
 
 DEFERRED = {"aiohttp", "jinja2", "prometheus_client", "cqs.admin.app"}
+OPTIONAL = {"rich.console", "redis", "hiredis", "psutil", "joserfc", "authlib"}
 KEYS = {"aws_access_key_id": "any", "aws_secret_access_key": "any"}
 FEW_CLIENTS = "--connections-max", "100"
 """So that a machine with a low limit on open files also defers the loading."""
@@ -33,7 +34,7 @@ def test_readiness_and_the_life_of_a_message_need_no_deferred_library(flags, tmp
     """The timer for loading them is put off, and an import of one of them would end the process."""
     guard = (
         "import os, cqs.util.imports\nwith cqs.util.imports.importing_server(): import cqs.server.main\n"
-        f"cqs.server.main.LOAD_DELAY_S = 3600; unwanted = {DEFERRED | {'rich.console', 'redis', 'hiredis', 'psutil'}}\n"
+        f"cqs.server.main.LOAD_DELAY_S = 3600; unwanted = {DEFERRED | OPTIONAL}\n"
         "assert not unwanted & sys.modules.keys(), unwanted & sys.modules.keys()\n"
         "sys.addaudithook(lambda event, about: event == 'import' and about[0] in unwanted and os._exit(9))"
     )

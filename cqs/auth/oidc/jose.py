@@ -51,6 +51,8 @@ class Token:
         """Ignores white space around the token. Raises BadToken."""
         if len(text := text.strip()) > TOKEN_CHARS_MAX:
             raise BadToken(f"The token is longer than {TOKEN_CHARS_MAX:,} characters.")
+        if not text:
+            raise BadToken("The token is empty.")
         try:
             self._signed = jws.extract_compact(text.encode(), registry=_REGISTRY)
             header = self._signed.headers()
@@ -87,15 +89,15 @@ def parse_keys(text: str) -> list[Key]:
     if not found:
         try:
             listed = msgspec.json.decode(text, type=_KeySet).keys
-        except msgspec.DecodeError, RecursionError:
-            raise ValueError('it holds neither a key set, as in {"keys": […]}, nor PEM public keys') from None
+        except (msgspec.DecodeError, RecursionError) as error:
+            raise ValueError(f"it holds neither a key set (JWKS) nor PEM public keys: {error}") from None
         usable = [one for one in listed if isinstance(one, dict) and one.get("use", "sig") == "sig"]
         found = [(kind, one) for one in usable if (kind := _KEY_TYPES.get(str(one.get("kty"))))]
     if len(found) > KEYS_MAX:
         raise ValueError(f"it holds more than {KEYS_MAX} keys")
     keys = []
     for kind, value in found:
-        with warnings.catch_warnings(action="ignore", category=SecurityWarning), suppress(JoseError, *_MALFORMED):
+        with warnings.catch_warnings(action="ignore", category=SecurityWarning), suppress(*_MALFORMED):
             key = kind.import_key(value)
             if not isinstance(key, jwk.RSAKey) or key.public_key.key_size >= RSA_BITS_MIN:
                 keys.append(key)
