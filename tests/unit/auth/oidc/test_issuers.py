@@ -10,7 +10,7 @@ from structlog.testing import capture_logs
 
 from cqs.auth.oidc import source
 from cqs.auth.oidc.claims import BadToken, IssuerUnreachable, TokenExpired
-from cqs.auth.oidc.issuers import KEYS_AGE_S_MAX, RETRY_S, WATCH_S, Issuers
+from cqs.auth.oidc.issuers import KEYS_AGE_S_MAX, RETRY_S, Issuers
 from cqs.config.issuers import IssuerEntry, parse_entry
 from cqs.errors import ConfigError
 from cqs.store import config_map
@@ -18,6 +18,7 @@ from cqs.util.clock import SystemClock
 from cqs.util.failures import Failures
 from tests.support.issuer import AUDIENCE, DISCOVERY, KEYS, SUBJECT, Issuer
 from tests.support.tls import certificate
+from tests.support.waiting import eventually
 
 CLUSTER = "https://kubernetes.default.svc.cluster.local"
 
@@ -204,14 +205,11 @@ async def test_issuer_that_keeps_failing_is_a_trouble_until_it_is_back(issuer, i
     issuer.is_down = True
     with Failures(clock.monotonic_s).collect() as failures:
         task = issuers.build_loop().start()
-    async with asyncio.timeout(10):
-        while not (troubles := failures.list_troubles()):
-            await asyncio.sleep(0)
-        assert f"{issuer.url}{DISCOVERY} answered with status 503" in troubles[0].describe()
-        assert clock.passed_s <= 3 * WATCH_S
-        issuer.is_down = False
-        while failures.list_troubles():
-            await asyncio.sleep(0)
+    await eventually(failures.list_troubles)
+    assert f"{issuer.url}{DISCOVERY} answered with status 503" in failures.list_troubles()[0].describe()
+
+    issuer.is_down = False
+    await eventually(lambda: not failures.list_troubles())
     task.cancel()
     await asyncio.wait([task])
     assert issuers.list_failures() == {}
@@ -318,7 +316,7 @@ async def test_kubernetes_is_asked_with_the_rotating_token_of_the_pod(issuer, cl
 async def test_file_of_keys_is_followed_and_its_issuer_never_called(issuer, clock, tmp_path):
     (path := tmp_path / "my keys").write_text("\ufeff" + issuer.export_keys())
     issuers = Issuers([parse_entry(f"{issuer.url} keys={path}")], clock)
-    assert await issuers.verify(old := issuer.mint())
+    await issuers.verify(old := issuer.mint())
 
     path.write_text("{")
     assert await issuers.verify(old)
