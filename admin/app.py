@@ -43,7 +43,7 @@ from .forms.parse import BadInput, Form, Receive, TooLarge, read_form
 from .forms.problems import reword
 from .render.links import PREFIX
 from .render.refusal import Refusal
-from .routes import ROUTES, Action, Page
+from .routes import PROVIDER_ROUTES, ROUTES, Action, Page
 from .security import headers
 from .security.csrf import FIELD, HEADER, check_origin
 from .security.forwarded import list_own_hosts
@@ -64,7 +64,7 @@ def make_application(console: Console, receive: Receive, reserve: Reserve) -> we
     application.on_shutdown.append(_shut_down)
     application.router.add_get(PREFIX, _to_root)
     application.router.add_get(PREFIX + "/static/{name:.+}", responses.static)
-    for route in ROUTES:
+    for route in (*ROUTES, *(PROVIDER_ROUTES if console.provider else ())):
         if isinstance(route, Page):
             application.router.add_get(PREFIX + route.path, _page_handler(route, reserve))
         else:

@@ -1,9 +1,12 @@
 """The console's components, assembled into one value that every handler uses."""
 
+from __future__ import annotations
+
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from aiohttp import web
 from cachetools import LRUCache
@@ -28,6 +31,9 @@ from .state.probes import HealthProbe, Probe, RemoteNodesProbe
 from .state.recent_events import RecentEvents
 from .state.relay import Relay
 from .state.result_cache import ResultCache
+
+if TYPE_CHECKING:
+    from .security.provider import Provider
 
 Servers = Callable[[], Awaitable[Mapping[str, ServerReport]]]
 Nodes = Callable[[], Awaitable[Sequence[Node]]]
@@ -95,6 +101,8 @@ class Console:
     searches: JournalSearches
     assets: Assets
     templates: Templates
+    provider: Provider | None = None
+    """The OpenID Connect provider through which people may sign in."""
 
 
 PUBLISHED_MAX = 20
@@ -122,6 +130,7 @@ def make_console(
     resources: Resources | None = None,
     pending_changes: PendingChanges | None = None,
     change_log: ChangeLog | None = None,
+    provider: Provider | None = None,
 ) -> Console:
     """Assembles a console for the engine. `secret` is the cluster's, so that every node can read every cookie.
     `recent_events` must be one of the engine's event listeners; otherwise it receives no events."""
@@ -145,4 +154,5 @@ def make_console(
         searches=JournalSearches(),
         assets=resources.assets,
         templates=resources.templates,
+        provider=provider,
     )

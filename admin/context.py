@@ -18,6 +18,7 @@ from .render import return_paths
 from .render.links import DOTS_MARK, PREFIX, Links, read_base_path
 from .render.refusal import Refusal, showing
 from .security.forwarded import client_address, is_secure, read_forwarded
+from .security.people import find_logouts
 from .security.roles import Viewer, make_viewer
 from .security.session import Flash, Session
 from .state.notices import Notice
@@ -82,6 +83,11 @@ class RequestContext:
     def is_refresh(self) -> bool:
         """Returns whether an open page's script made this request, to update the part of the page that changes."""
         return self.request.headers.get("HX-Request") == "true"
+
+    @property
+    def is_cross_site(self) -> bool:
+        """Returns whether the browser comes from another site, and so withholds the session's cookie."""
+        return self.request.headers.get("Sec-Fetch-Site") == "cross-site"
 
     @property
     def is_secure(self) -> bool:
@@ -163,12 +169,17 @@ class RequestContext:
         StoreUnavailable."""
         if not self.viewer.user:
             return self
-        users = (await self.console.accounts.identities()).users
-        user = next((one for one in users if one.user_id == self.viewer.user_id and one.is_enabled), None)
+        identities = await self.console.accounts.identities()
+        ended = AccessDenied(f"All sessions of {self.viewer.user} have since been ended, so it was not done.")
+        if self.session.grant:
+            if find_logouts(identities, self.viewer.user_id).sessions > self.session.user_sessions:
+                raise ended
+            return self
+        user = next((one for one in identities.users if one.user_id == self.viewer.user_id and one.is_enabled), None)
         if user is None:
             raise AccessDenied(f"{self.viewer.user} has since been deleted or disabled, so it was not done.")
         if user.sessions != self.session.user_sessions:
-            raise AccessDenied(f"All sessions of {self.viewer.user} have since been ended, so it was not done.")
+            raise ended
         return replace(self, viewer=make_viewer(user, self.console.about.home))
 
     async def names(self) -> dict[str, str]:

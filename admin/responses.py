@@ -48,7 +48,7 @@ def to_login(context: RequestContext) -> web.StreamResponse:
     request = context.request
     if context.is_refresh:
         return web.Response(status=401, headers={"HX-Refresh": "true"})
-    if request.headers.get("Sec-Fetch-Site") == "cross-site" and request.method == "GET":
+    if context.is_cross_site and request.method == "GET":
         return context.page("reload.html", address=context.here())
     goal = context.here() if request.method == "GET" else ""
     return redirect(context.links.to("/login", next=goal if goal != context.links.to("/") else ""))
@@ -96,8 +96,9 @@ async def log(context: RequestContext, action: str, *log_items: Change) -> None:
 
 
 def with_cookies(context: RequestContext, response: web.StreamResponse) -> web.StreamResponse:
-    """Renews the session cookie if it is new or was not renewed for a while, and clears a message that was shown."""
-    if response.prepared:
+    """Renews the session cookie if it is new or was not renewed for a while, and clears a message that was shown.
+    A request from another site that needs a login gets no cookie, which would replace the one that was withheld."""
+    if response.prepared or (context.is_cross_site and not context.is_logged_in):
         return response
     sessions = context.console.sessions
     cookies = response.cookies
@@ -111,11 +112,13 @@ def with_cookies(context: RequestContext, response: web.StreamResponse) -> web.S
     return response
 
 
-def set_cookie(context: RequestContext, response: web.StreamResponse, name: str, value: str, age_s: int) -> None:
-    """Sets a cookie that scripts can't read, and that requests from other sites do not carry."""
+def set_cookie(
+    context: RequestContext, response: web.StreamResponse, name: str, value: str, age_s: int, same_site: str = "Strict"
+) -> None:
+    """Sets a cookie that scripts can't read, and that by default requests from other sites do not carry."""
     path = context.links.base
     response.set_cookie(
-        name, value, max_age=age_s, path=path, httponly=True, samesite="Strict", secure=context.is_secure
+        name, value, max_age=age_s, path=path, httponly=True, samesite=same_site, secure=context.is_secure
     )
 
 

@@ -28,6 +28,7 @@ from .actions import (
     resend_message,
     selected_messages,
     send_messages,
+    sign_in,
     stop_move,
     undo,
 )
@@ -247,3 +248,9 @@ ROUTES: tuple[Page | Action, ...] = (
     Page("/report-files/{name:.+}", reports.raw),
     Page("/reports/{name:.+}", reports.show),
 )
+PROVIDER_ROUTES = (
+    Page("/login/provider", sign_in.start, permission=None),
+    Page(sign_in.CALLBACK, sign_in.finish, permission=None),
+)
+"""The routes that only a console with a provider has. They start a session although they are GETs, as OpenID Connect
+requires; the flow's state protects them."""

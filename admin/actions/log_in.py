@@ -19,6 +19,7 @@ from ..render.formats import duration
 from ..responses import redirect, set_cookie
 from ..security.session import AGE_MS_MAX, COOKIE
 from ..views import login
+from .log_out import end_session
 
 _WRONG = "The user name or password is wrong."
 _NAME_MAX = 100
@@ -48,8 +49,7 @@ async def act(context: RequestContext, form: Form) -> web.StreamResponse:
     if user is None:
         await _log(context, name, "wrong user or password")
         return login.form(context, next_path=goal, user=name, error=_WRONG, status=401)
-    if context.viewer.user:
-        await context.console.accounts.end_session(context.viewer.user, context.session.sid, context.session.end_ms)
+    await end_session(context)
     await _log(context, user.name, "", user.role.value, user.account)
     return begin_session(context, user, redirect(goal))
 

@@ -22,16 +22,21 @@ def check_origin(request: web.BaseRequest, hosts: set[str]) -> None:
     origin = request.headers.get("Origin")
     site = request.headers.get("Sec-Fetch-Site")
     if origin is not None:
-        is_ours = not hosts.isdisjoint(_parse_hosts(origin))
+        is_ours = is_own_url(origin, hosts)
     elif site is not None:
         is_ours = site == "same-origin"
     else:
-        is_ours = not hosts.isdisjoint(_parse_hosts(request.headers.get("Referer", "")))
+        is_ours = is_own_url(request.headers.get("Referer", ""), hosts)
     if not is_ours or (site is not None and site not in ("same-origin", "none")):
         raise AccessDenied(
             "This request was not made by a page of this console. If it was, a proxy hides the address "
             "that your browser uses: let the proxy pass Host on, or set public_url."
         )
+
+
+def is_own_url(url: str, hosts: set[str]) -> bool:
+    """Returns whether the URL is an http or https URL of one of these hosts."""
+    return not hosts.isdisjoint(_parse_hosts(url))
 
 
 def is_from_this_machine(request: web.BaseRequest) -> bool:

@@ -13,6 +13,7 @@ administrator until a user has a password.
 import msgspec
 
 from cqs.auth.authorize import check_not_denied
+from cqs.config.sign_in import Grant
 from cqs.errors import AccessDenied, QueueDoesNotExist
 from cqs.model.action_table import is_in_role
 from cqs.model.identity import Caller, Circumstances, Role, User
@@ -78,10 +79,15 @@ def local_viewer(account: str) -> Viewer:
 
 def make_viewer(user: User, home: str) -> Viewer:
     """Returns the viewer for the logged-in user; `home` is the server's own account."""
+    return make_named_viewer(user.name, user.user_id, user, home)
+
+
+def make_named_viewer(name: str, user_id: str, rights: User | Grant, home: str) -> Viewer:
+    """Returns the viewer with this name, and with the role and account of `rights`."""
     return Viewer(
-        account=user.account,
-        role=user.role,
-        user=user.name,
-        user_id=user.user_id,
-        is_everywhere=user.role is Role.ADMINISTRATOR and user.account == home,
+        account=rights.account,
+        role=rights.role,
+        user=name,
+        user_id=user_id,
+        is_everywhere=rights.role is Role.ADMINISTRATOR and rights.account == home,
     )

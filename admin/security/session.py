@@ -9,7 +9,8 @@ The cookie itself grants nothing: the user is looked up in the store on each req
 the user's current session counter, which is raised by a changed password or role, by disabling the user and by "log out
 everywhere". It must belong to that very user, by ID: a new user with the name of a deleted one is somebody else. And it
 must not be among the logged-out sessions, which the user's record lists for as long as their cookies would last. So a
-session that has ended has ended on every node at once, and stays ended after a restart.
+session that has ended has ended on every node at once, and stays ended after a restart. `people` does the same for
+those who sign in through the provider.
 """
 
 import binascii
@@ -24,7 +25,8 @@ from cqs.auth.encryption import Cipher, DecryptionFailed
 from cqs.model.identity import User
 from cqs.util.clock import Clock
 
-COOKIE, FLASH_COOKIE = "cqs_console", "cqs_flash"
+COOKIE, FLASH_COOKIE, FLOW_COOKIE = "cqs_console", "cqs_flash", "cqs_sign_in"
+FLOW_MS_MAX = 10 * 60_000
 IDLE_MS_MAX = 30 * 60_000
 AGE_MS_MAX = 12 * 3_600_000
 TOUCH_MS = FLASH_MS_MAX = 60_000
@@ -42,6 +44,8 @@ class Session(msgspec.Struct, frozen=True):
     user_id: str = ""
     user_sessions: int = 0
     """The user's session counter at the login."""
+    grant: str = ""
+    """For a person from the provider, the key of the grant that admitted them."""
 
     @property
     def end_ms(self) -> int:
@@ -71,6 +75,17 @@ class Flash(msgspec.Struct, frozen=True):
     """The errors and the values of a refused form, by field. They are left out if the cookie has no room."""
 
 
+class Flow(msgspec.Struct, frozen=True):
+    """Holds a sign-in while the browser is at the provider. `verifier` is PKCE's, and `goal` the wanted page."""
+
+    state: str
+    nonce: str
+    verifier: str
+    redirect_uri: str
+    goal: str
+    at_ms: int
+
+
 class Sessions:
     """Creates and reads sessions. Belongs to one event loop."""
 
@@ -84,9 +99,12 @@ class Sessions:
 
     def begin(self, user: User | None = None) -> Session:
         """Starts a session for the user, or an anonymous one."""
+        return self.begin_for(user.name, user.user_id, user.sessions) if user else self.begin_for("", "", 0)
+
+    def begin_for(self, name: str, user_id: str, sessions: int, grant: str = "") -> Session:
+        """Starts a session for a user or, with a grant, for a person from the provider."""
         now_ms = self._clock.now_ms()
-        whose = (user.name, user.user_id, user.sessions) if user is not None else ()
-        return Session(secrets.token_urlsafe(18), now_ms, now_ms, *whose)
+        return Session(secrets.token_urlsafe(18), now_ms, now_ms, name, user_id, sessions, grant)
 
     def write(self, session: Session) -> str:
         """Encrypts the session as the value of its cookie."""
@@ -117,6 +135,20 @@ class Sessions:
     def is_valid_token(self, session: Session, token: str) -> bool:
         return hmac.compare_digest(self.token(session).encode(), token.encode("utf-8", "replace"))
 
+    def begin_flow(self, redirect_uri: str, goal: str) -> Flow:
+        """Starts a sign-in through the provider."""
+        state, nonce, verifier = (secrets.token_urlsafe(32) for _ in range(3))
+        return Flow(state, nonce, verifier, redirect_uri, goal, self._clock.now_ms())
+
+    def write_flow(self, flow: Flow) -> str:
+        """Encrypts the flow as the value of its cookie."""
+        return _encrypt(self._cipher, flow, FLOW_COOKIE)
+
+    def read_flow(self, cookie: str) -> Flow | None:
+        """Returns the flow of a cookie; None if the cookie is invalid or too old."""
+        flow = _decrypt(self._cipher, cookie, FLOW_COOKIE, Flow)
+        return flow if flow is not None and self._clock.now_ms() - flow.at_ms < FLOW_MS_MAX else None
+
     def write_flash(self, flash: Flash, session: Session) -> str:
         """Returns the cookie's value, for the session's next page; a text too long for a cookie is truncated."""
         flash = msgspec.structs.replace(flash, at_ms=self._clock.now_ms(), sid=session.sid)
@@ -141,7 +173,7 @@ def _derive_key(secret: bytes, purpose: bytes) -> bytes:
     return hashlib.blake2b(b"console: " + purpose, key=secret, digest_size=32).digest()
 
 
-def _encrypt(cipher: Cipher, value: Session | Flash, owner: str) -> str:
+def _encrypt(cipher: Cipher, value: Session | Flash | Flow, owner: str) -> str:
     return urlsafe_b64encode(cipher.encrypt(msgspec.json.encode(value), owner)).decode()
 
 

@@ -8,9 +8,9 @@ from cqs.errors import CqsError
 from ..admission import describe_failure
 from ..context import RequestContext
 from ..forms.parse import BadInput, Form
-from ..responses import redirect
+from ..responses import redirect, to_login
 
-_AUTH_PATHS = ("/login", "/log-out", "/log-out-everywhere")
+_AUTH_PATHS = ("/login", "/login/provider", "/login/callback", "/log-out", "/log-out-everywhere")
 
 
 async def show(context: RequestContext) -> web.StreamResponse:
@@ -18,7 +18,7 @@ async def show(context: RequestContext) -> web.StreamResponse:
     goal = resolve_next_path(context, context.query("next"))
     if context.is_logged_in:
         return redirect(goal)
-    return form(context, next_path=goal)
+    return to_login(context) if context.is_cross_site else form(context, next_path=goal)
 
 
 async def retry(context: RequestContext, entered: Form, error: CqsError) -> web.StreamResponse:
@@ -34,10 +34,12 @@ def form(
     context: RequestContext, *, next_path: str, user: str = "", error: str = "", status: int = 200
 ) -> web.StreamResponse:
     """Renders the form, with what was entered before, except for the password. While no administrator can log in, it
-    says how to create one."""
+    says how to create one, unless there is a provider."""
     users, home = context.console.accounts.get_cached_identities().users, context.console.about.home
-    is_first = not any(is_administrating(one) and one.account == home for one in users)
-    return context.page("login.html", status=status, next=next_path, user=user, error=error, is_first=is_first)
+    is_first = not context.console.provider and not any(is_administrating(one) and one.account == home for one in users)
+    return context.page(
+        "login.html", status=status, next=next_path, user=user, error=error, is_first=is_first, is_refused=False
+    )
 
 
 def resolve_next_path(context: RequestContext, wanted: str) -> str:

@@ -22,6 +22,8 @@ async def retry(context: RequestContext, form: Form, error: CqsError) -> web.Str
 async def find_obstacle(context: RequestContext) -> str:
     """Returns why the viewer can't change a password here, or "" if they can. Raises StoreUnavailable."""
     viewer, accounts = context.viewer, context.console.accounts
+    if context.session.grant:
+        return "You have signed in through your provider, so you have no password here. Change it at the provider."
     if not viewer.user:
         return "Nobody has a password yet. Add a user with a password under Users and keys."
     if is_password_declared(await accounts.identities(), viewer.user, viewer.account, accounts.home):

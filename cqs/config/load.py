@@ -69,6 +69,7 @@ def load(flags: Mapping[str, object], environ: Mapping[str, str], file: str | No
     if loaded.config.journaling.journal_url and loaded.origins["journal_file_age"] == "default":
         journaling = replace(loaded.config.journaling, journal_file_age_ms=_UPLOADED_FILE_AGE_MS)
         loaded = replace(loaded, config=replace(loaded.config, journaling=journaling))
+    _check_sign_in(loaded)
     behaviour = loaded.config.behaviour
     in_file = {queue.name for queue in loaded.queues if queue.account == behaviour.account}
     names = [name for name in dict.fromkeys(behaviour.queues) if name not in in_file]
@@ -125,6 +126,15 @@ def load_schema[S: Schema](
         warnings += [f"config: file {path}: queue {queue.name}: {text}" for text in unused]
     files = {name: one.file for name, one in given.items() if one.file}
     return Loaded(schema(**built), origins, queues, tuple(warnings), topics, files, changed_ms)
+
+
+def _check_sign_in(loaded: Loaded[Config]) -> None:
+    """Raises ConfigError if the console's provider is named only in part."""
+    section = loaded.config.sign_in
+    needed = "console_oidc_issuer", "console_oidc_client_id", "console_oidc_roles"
+    missing = [name for name in needed if not getattr(section, name)]
+    if missing and section != type(section)():
+        raise ConfigError(f"{missing[0]}: not set, but other console_oidc settings are; set {', '.join(missing)} too")
 
 
 def _check_testing(given: Mapping[str, Given], known: Mapping[str, Setting]) -> None:

@@ -7,6 +7,7 @@ from enum import StrEnum
 from cqs.config import values
 from cqs.config.issuers import IssuerEntry, issuer_list
 from cqs.config.schema import Schema, Setting, setting, settings_of
+from cqs.config.sign_in import GRANTS, ISSUER
 from cqs.model.limits import QUEUE_NAME
 from cqs.util.net import Network
 
@@ -602,6 +603,33 @@ class Monitoring:
 
 
 @dataclass(frozen=True, slots=True)
+class SignIn:
+    """Signing in to the console through an OpenID Connect provider"""
+
+    console_oidc_issuer: str = setting(
+        "",
+        ISSUER,
+        "Issuer URL of the OpenID Connect provider through which people sign in to the console. After a space, "
+        "`ca=FILE` gives its certificate authority. With this setting, the console always requires a login.",
+    )
+    console_oidc_client_id: str = setting("", values.text("id"), "Client id of the console at that provider.")
+    console_oidc_client_secret: str = setting(
+        "", values.text(is_secret=True), "Client secret of the console at that provider. A public client has none."
+    )
+    console_oidc_roles: tuple[str, ...] = setting(
+        (),
+        GRANTS,
+        "Roles of the provider's groups, such as `admins=administrator` or `shop=operator@111122223333`. A person "
+        "gets the highest role of their groups, and no access without a listed group.",
+    )
+    console_oidc_claim: str = setting(
+        "groups",
+        values.text("claim", pattern=r"\S+", expects="a claim such as groups or realm_access.roles"),
+        "Claim that lists a person's groups. Dots lead into a nested claim, as in `realm_access.roles`.",
+    )
+
+
+@dataclass(frozen=True, slots=True)
 class Journaling:
     """Event journal"""
 
@@ -657,6 +685,7 @@ class Config:
     pairing: Pairing = field(default_factory=Pairing)
     behaviour: Behaviour = field(default_factory=Behaviour)
     security: Security = field(default_factory=Security)
+    sign_in: SignIn = field(default_factory=SignIn)
     notifications: Notifications = field(default_factory=Notifications)
     bounds: Bounds = field(default_factory=Bounds)
     logging: Logging = field(default_factory=Logging)

@@ -37,4 +37,4 @@ def _list_unused(config: Config) -> Iterator[tuple[str, str]]:
     if not config.bounds.request_rate:
         yield "without request_rate", "request_burst"
     if not config.monitoring.is_console:
-        yield "without the console", "reports_dir audit_url"
+        yield "without the console", "reports_dir audit_url console_oidc_*"

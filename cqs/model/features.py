@@ -156,6 +156,11 @@ TRUSTS = Feature(
     ("User.trusts", "UserRow.trusts", "UserDeclaration.trusts", "TrustsEdit.trusts", "TrustsEdit.over",
      "Trust.issuer", "Trust.audience", "Trust.subjects"),
 )  # fmt: skip
+LOGOUTS = Feature(
+    "logouts", "Logouts of people from a provider need", 1, False,
+    ("Account.logouts", "Logouts.person_id", "Logouts.until_ms", "Logouts.sessions", "Logouts.ended"),
+    is_guarded=False,
+)  # fmt: skip
 
 FEATURES = tuple(one for one in list(globals().values()) if isinstance(one, Feature))
 NAMES = tuple(one.name for one in FEATURES)

@@ -50,6 +50,25 @@ class Role(StrEnum):
     """Reads only: changes neither queues nor what a consumer would receive."""
 
 
+class EndedSession(msgspec.Struct, frozen=True):
+    """Records a console session that was logged out. `until_ms` is when its cookie expires anyway."""
+
+    sid: str
+    until_ms: int
+
+
+class Logouts(msgspec.Struct, frozen=True):
+    """Records the ended console sessions of a person who signs in through a provider, and so is not a stored user."""
+
+    person_id: str
+    until_ms: int = 0
+    """When the last of their cookies expires, and the record can be dropped."""
+    sessions: int = 0
+    """Sessions that began under a lower number are ended. It is at least the time at which it was raised, so it also
+    grows after the record was dropped."""
+    ended: tuple[EndedSession, ...] = ()
+
+
 class Account(msgspec.Struct, frozen=True, kw_only=True):
     """An account owns queues, topics and users. `account_id` is twelve digits."""
 
@@ -57,13 +76,8 @@ class Account(msgspec.Struct, frozen=True, kw_only=True):
     name: str = ""
     created_ms: int
     version: int = 0
-
-
-class EndedSession(msgspec.Struct, frozen=True):
-    """Records a console session that was logged out. `until_ms` is when its cookie expires anyway."""
-
-    sid: str
-    until_ms: int
+    logouts: tuple[Logouts, ...] = ()
+    """Only the server's own account has any."""
 
 
 class Trust(msgspec.Struct, frozen=True, kw_only=True):

@@ -127,6 +127,7 @@ def prepare_process(loaded: Loaded[Config]) -> Certificate | None:
     """Sets up the log and the limit on open files, and loads the certificate. Raises ConfigError, CannotStart."""
     deferred.check_installed()
     config = loaded.config
+    deferred.check_provider(config)
     logging = config.logging
     logs.set_up(logging.log_level, logging.log_format)
     for warning in loaded.warnings:

@@ -119,9 +119,16 @@ class Desk:
         client: Client = TestClient(self.server, cookie_jar=CookieJar(unsafe=True))
         return Desk(self.bench, self.console, self.accounts, self.server, client)
 
-    async def neighbour(self) -> Desk:
+    async def neighbour(self, provider=None) -> Desk:
         """Returns a browser for another node, whose console has the same store and the same secret."""
-        console = make_console(self.bench.engine, self.accounts, SECRET, self.console.about, resources=_resources())
+        console = make_console(
+            self.bench.engine,
+            self.accounts,
+            SECRET,
+            self.console.about,
+            resources=_resources(),
+            provider=provider or self.console.provider,
+        )
         server = TestServer(make_application(console, FormUpload, Admission().reserve_page))
         client: Client = TestClient(server, cookie_jar=CookieJar(unsafe=True))
         await client.start_server()
@@ -151,6 +158,7 @@ async def make_desk(
     folder: Path | None = None,
     bench: Bench | None = None,
     pending_changes: PendingChanges | None = None,
+    provider=None,
 ) -> Desk:
     """Makes a console where nobody has a password yet. Without `pending_changes`, changes take effect at once."""
     bench = bench or await make_bench()
@@ -167,6 +175,7 @@ async def make_desk(
         resources=_resources(),
         pending_changes=pending_changes or PendingChanges(engine.clock, 0),
         change_log=ChangeLog(Path(told.data, FOLDER) if told.data else None, engine.clock),
+        provider=provider,
     )
     server = TestServer(make_application(console, FormUpload, Admission().reserve_page))
     client: Client = TestClient(server, cookie_jar=CookieJar(unsafe=True))

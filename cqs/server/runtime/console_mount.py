@@ -1,10 +1,13 @@
 """Builds the console's application for a server."""
 
+from __future__ import annotations
+
 import asyncio
 import platform
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from aiohttp import web
 
@@ -24,6 +27,9 @@ from cqs.errors import ServiceUnavailable
 from cqs.server.runtime import wiring
 from cqs.server.runtime.backends import CacheServers
 from cqs.service.engine import Engine
+
+if TYPE_CHECKING:
+    from cqs.admin.security.provider import Provider
 
 
 class FormUpload:
@@ -64,8 +70,17 @@ async def build_console_app(
 ) -> web.Application:
     """Builds the application. Its files are read in a thread."""
     about, resources = _about(engine, config, cache, troubles), await asyncio.to_thread(Resources)
-    console = make_console(engine, accounts, secret, about, recent_events=recent_events, resources=resources)
+    provider = await asyncio.to_thread(_build_provider, config, engine) if config.sign_in.console_oidc_issuer else None
+    console = make_console(
+        engine, accounts, secret, about, recent_events=recent_events, resources=resources, provider=provider
+    )
     return make_application(console, FormUpload, admission.reserve_page)
+
+
+def _build_provider(config: Config, engine: Engine) -> Provider:
+    from cqs.admin.security.provider import Provider
+
+    return Provider(config.sign_in, config.behaviour.account, engine.clock)
 
 
 def _about(engine: Engine, config: Config, cache: CacheServers, troubles: Callable[[], Sequence[str]]) -> About:

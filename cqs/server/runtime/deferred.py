@@ -12,8 +12,10 @@ from collections.abc import Mapping
 from importlib.util import find_spec
 from typing import TYPE_CHECKING
 
+from cqs.auth.oidc.source import Source, SourceFailed
 from cqs.config import Config
-from cqs.errors import CannotStart
+from cqs.config.issuers import parse_entry
+from cqs.errors import CannotStart, ConfigError
 from cqs.server.runtime import wiring
 from cqs.util.imports import import_all
 
@@ -28,6 +30,15 @@ def check_installed() -> None:
     """Raises CannotStart if a library of these parts is missing. Imports none of them."""
     if missing := [name for name in _LIBRARIES if find_spec(name) is None]:
         raise CannotStart(f"The installation lacks {', '.join(missing)}; install CQS again.")
+
+
+def check_provider(config: Config) -> None:
+    """Raises ConfigError if the CA file of the console's provider can't be used. Calls nobody."""
+    if text := config.sign_in.console_oidc_issuer:
+        try:
+            Source(parse_entry(text), {}).check_files()
+        except SourceFailed as error:
+            raise ConfigError(f"console_oidc_issuer: {error}") from error
 
 
 def import_parts(config: Config) -> None:

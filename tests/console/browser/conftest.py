@@ -99,12 +99,20 @@ def eye(look: Callable[..., Eye]) -> Eye:
 
 
 @pytest.fixture(scope="package")
-def axe() -> str:
-    """axe-core's script, installed by npm for the tests only."""
-    script = _BUILD / "node_modules" / "axe-core" / "axe.min.js"
-    if not script.exists():
+def node_packages() -> Path:
+    """The folder in which npm has installed these tests' packages."""
+    lock = _BUILD / "package-lock.json"
+    is_installed = (_BUILD / "node_modules" / ".package-lock.json").exists()
+    if not is_installed or lock.read_bytes() != (_NPM / lock.name).read_bytes():
+        shutil.rmtree(_BUILD / "node_modules", ignore_errors=True)
         shutil.copytree(_NPM, _BUILD, dirs_exist_ok=True)
         command = ["npm", "ci", "--no-audit", "--no-fund"]
         installed = subprocess.run(command, cwd=_BUILD, capture_output=True, text=True, timeout=110)
         assert installed.returncode == 0, installed.stderr
-    return script.read_text()
+    return _BUILD
+
+
+@pytest.fixture(scope="package")
+def axe(node_packages: Path) -> str:
+    """axe-core's script."""
+    return (node_packages / "node_modules" / "axe-core" / "axe.min.js").read_text()
