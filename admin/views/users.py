@@ -6,10 +6,12 @@ import shlex
 import msgspec
 from aiohttp import web
 
+from cqs.auth.no_effect import check_issuer
 from cqs.auth.passwords import PASSWORD_LENGTH_MAX, PASSWORD_LENGTH_MIN
 from cqs.auth.policy.identity import SHORT_FORMS
 from cqs.errors import CqsError, NoSuchIdentity
 from cqs.model.identity import AccessKey, Role, User
+from cqs.model.trusts import list_variables
 
 from ..context import RequestContext
 from ..forms.edits import keep_shown, write_shown
@@ -75,6 +77,8 @@ async def render_user(
     person = await find_user(context, name)
     entered = form or Form([])
     policy, form = person.user.policy, form if form and form.has("policy") else Form([])
+    region, issuers = context.console.engine.tuning.region, context.console.accounts.issuers
+    variables = list_variables(person.user.role_arn, context.endpoint, region)
     return context.page(
         "user.html",
         status=status,
@@ -89,7 +93,10 @@ async def render_user(
         error=error,
         length_min=PASSWORD_LENGTH_MIN,
         length_max=PASSWORD_LENGTH_MAX,
-        region=context.console.engine.tuning.region,
+        region=region,
+        trust_warnings=sorted({text for one in person.user.trusts for text in check_issuer(one.issuer, issuers)}),
+        trust_form=entered if entered.has("subjects") else Form([]),
+        variables="\n".join(f"{key}={value}" for key, value in variables.items()),
         snippets=_snippets(context, person.user.name),
     )
 
@@ -136,6 +143,8 @@ def _snippets(context: RequestContext, name: str) -> Snippets:
     acts = {
         "New key": f"key add {user}",
         "Disable or delete a key": f"key disable {ELLIPSIS}\nkey delete --yes {ELLIPSIS}",
+        "Trust or untrust": f"user trust {user} --issuer {ELLIPSIS} --audience cqs --subject {ELLIPSIS}\n"
+        f"user untrust {user} --issuer {ELLIPSIS}",
         "Change role": f"user role {user} operator",
         "Restrict": f"user policy {user} --send orders",
         "Set password": f"user passwd {user}",

@@ -33,9 +33,10 @@ from cqs.model.identity import (
     EndedSession,
     Identities,
     Role,
+    Trust,
     User,
 )
-from cqs.model.trusts import describe_trust, subtract
+from cqs.model.trusts import check_count, check_slash, describe_trust, subtract, unite
 from cqs.store.identity import IdentityStore, PartlySaved, Record
 from cqs.telemetry.changes.notes import Change, compare, join, note_write
 from cqs.util.clock import Clock
@@ -148,9 +149,12 @@ class Accounts:
         credentials: Credentials,
         home: str = DEFAULT_ACCOUNT,
         require: Callable[[Feature], Awaitable[None]] = require_nothing,
+        issuers: Sequence[str] = (),
     ) -> None:
         """`home` is the server's own account, whose administrators manage all others. `require` checks that all servers
-        can read a stored feature; a change that sets a policy calls it, and passes on its errors."""
+        can read a stored feature; a change that sets a policy or a trust calls it, and passes on its errors.
+        `issuers` are those of the setting oidc_issuers."""
+        self.issuers = issuers
         self._require = require
         self.home = home
         self._store = store
@@ -326,6 +330,32 @@ class Accounts:
         kept = compose([policy], {}) if policy else ""
         await self._change_user(name, lambda user: msgspec.structs.replace(user, policy=kept))
 
+    async def add_trust(self, name: str, trust: Trust) -> None:
+        """Adds the subjects of a checked trust to those that the user trusts. Idempotent."""
+        check_slash(trust.issuer, self.issuers)
+
+        def change(user: User) -> User:
+            check_count(trusts := unite(user.trusts, [trust]))
+            return msgspec.structs.replace(user, trusts=trusts)
+
+        await self._change_user(name, change)
+
+    async def drop_trust(self, name: str, issuer: str, audience: str = "", subjects: Sequence[str] = ()) -> None:
+        """Ends the user's trust in these subjects of the issuer. Without `subjects` that is all of them, and without
+        `audience` for every audience. Raises NoSuchIdentity, and changes nothing, if one of them is not listed."""
+
+        def change(user: User) -> User:
+            chosen = [one for one in user.trusts if one.issuer == issuer and audience in ("", one.audience)]
+            listed = {subject for one in chosen for subject in one.subjects}
+            if not chosen or not listed.issuperset(subjects):
+                has = "; ".join(map(describe_trust, user.trusts)) or "nobody"
+                raise NoSuchIdentity(f"{name!r} has no such trust, so nothing was removed. It trusts {has}.")
+            if subjects:
+                chosen = [msgspec.structs.replace(one, subjects=tuple(listed.intersection(subjects))) for one in chosen]
+            return msgspec.structs.replace(user, trusts=subtract(user.trusts, chosen))
+
+        await self._change_user(name, change)
+
     async def set_user_enabled(self, name: str, is_enabled: bool) -> None:
         """Enables or disables the user, and ends its sessions. A disabled user can't log in, and none of its keys is
         accepted."""
@@ -457,6 +487,8 @@ class Accounts:
             check_restricted(changed.policy, changed.role, changed.password_hash)
             if changed.policy and changed.policy != user.policy:
                 await self._require(IDENTITY_POLICIES)
+            if subtract(changed.trusts, user.trusts):
+                await self._require(TRUSTS)
             write = self._store.save_user(msgspec.structs.replace(changed, version=user.version + 1))
             if await note_write(write, describe_user(user, changed)):
                 await self._credentials.refresh()

@@ -1,11 +1,14 @@
 """Warns of changes to users, keys and policies that are stored, but do not do what they seem to. The console and the
 commands show the same warnings. Each is a clause without a full stop, and is safe to print."""
 
+from collections.abc import Collection
+
 from cqs.auth.policy import identity, parser
 from cqs.auth.policy.conditions import Glob
 from cqs.auth.policy.lint import check_resource_policy
 from cqs.model.action_table import AWS_ACTIONS, is_in_role
 from cqs.model.identity import Mode, Role
+from cqs.model.trusts import KUBERNETES
 
 
 def check_restriction(mode: Mode) -> list[str]:
@@ -16,8 +19,16 @@ def check_restriction(mode: Mode) -> list[str]:
 
 
 def check_credential(name: str, *, is_enabled: bool) -> list[str]:
-    """Returns the warnings about giving this user a password or a working key."""
+    """Returns the warnings about giving this user a password, a trust or a working key."""
     return [] if is_enabled else [f"this has no effect while the user {name} is disabled"]
+
+
+def check_issuer(issuer: str, known: Collection[str]) -> list[str]:
+    """Returns the warnings about a trust in this issuer. `known` are the issuers of the setting oidc_issuers."""
+    if issuer in known:
+        return []
+    unless = ", unless that is the issuer of the server's Kubernetes cluster" if KUBERNETES in known else ""
+    return [f"a trust in {issuer} has no effect until the server's setting oidc_issuers names it{unless}"]
 
 
 def check_rights(role: Role, policy: str, mode: Mode) -> list[str]:

@@ -62,7 +62,7 @@ from cqs.model.identity import (
     User,
     UserDeclaration,
 )
-from cqs.model.trusts import subtract, unite
+from cqs.model.trusts import KUBERNETES, check_slash, subtract, unite
 from cqs.store.identity import PartlySaved, Record, is_user_of
 from cqs.telemetry.changes.notes import Change
 
@@ -218,6 +218,8 @@ class _Merge:
         is_edited = last is None or replace(last, file_ms=0) != now
         if is_edited and self._is_outdated(f"user {one.name}", last):
             return
+        for trust in subtract(now.trusts, last.trusts if last else ()):
+            check_slash(trust.issuer, self._accounts.issuers)
         self._check_omissions(one, last if last and _is_listed(last) else None)
         if user and user.account != account and not (last and _is_about(last, user) and self._is_in(last, user.name)):
             self._differ(
@@ -296,6 +298,9 @@ class _Merge:
             self._differ(f"the policy of {what} is not as the file says", _MAKE_EQUAL)
         elif user.policy == NO_ACCESS and not one.is_restricted:
             self._differ(f"{what} may do nothing, since its entry has no permission", "give it one, or remove it")
+        for issuer in sorted({trust.issuer for trust in now.trusts}.difference(self._accounts.issuers)):
+            if KUBERNETES not in self._accounts.issuers:  # Or it may be the cluster's, which only a call can tell.
+                self._differ(f"the trust of {what} in {issuer} has no effect", "add it to the setting oidc_issuers")
         if user.trusts != now.trusts:
             self._differ(f"the trusts of {what} are not as the file says", _MAKE_EQUAL)
         if user.password_hash != now.password_hash:

@@ -309,6 +309,8 @@ class Actions(BatchCaller):
     add_key = _derive(identities.AddKeyRequest, identities.AddKeyResult)
     set_key_enabled = _derive(identities.SetKeyEnabledRequest, identities.UserResult)
     drop_key = _derive(identities.DropKeyRequest, Output)
+    add_trust = _derive(identities.AddTrustRequest, identities.UserResult)
+    drop_trust = _derive(identities.DropTrustRequest, identities.UserResult)
     reseal_keys = _derive(identities.ResealKeysRequest, identities.ResealKeysResult)
     change_leases = _derive(pools.ChangeLeasesRequest, pools.ChangeLeasesResult)
     cancel_messages = _derive(pools.CancelMessagesRequest, pools.CancelMessagesResult)

@@ -157,6 +157,8 @@ class Client:
     add_key = _block(Actions.add_key)
     set_key_enabled = _block(Actions.set_key_enabled)
     drop_key = _block(Actions.drop_key)
+    add_trust = _block(Actions.add_trust)
+    drop_trust = _block(Actions.drop_trust)
     reseal_keys = _block(Actions.reseal_keys)
     change_leases = _block(Actions.change_leases)
     cancel_messages = _block(Actions.cancel_messages)

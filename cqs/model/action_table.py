@@ -151,6 +151,8 @@ DropUser            own                          user         administrator no  
 AddKey              own                          user         administrator no    size   logged  no     never    none  none  refused
 SetKeyEnabled       own                          user         administrator no    size   logged  no     always   none  none  refused
 DropKey             own                          user         administrator no    size   logged  no     never    none  none  refused
+AddTrust            own                          user         administrator no    size   logged  no     always   none  none  refused
+DropTrust           own                          user         administrator no    size   logged  no     never    none  none  refused
 ResealKeys          own                          server       administrator no    size   logged  no     never    none  none  refused
 """)  # noqa: E501
 """The actions that CQS adds. Clients call them as if they were actions of SQS."""

@@ -124,6 +124,7 @@ class User(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def role_arn(self) -> str:
+        """Returns the ARN by which a workload asks for temporary credentials of this user."""
         return f"arn:aws:iam::{self.account}:role/{self.name}"
 
     def __repr__(self) -> str:

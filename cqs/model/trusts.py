@@ -5,7 +5,7 @@ has one trust, and everything is sorted.
 """
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from itertools import groupby
 
 from cqs.errors import IdentityError
@@ -49,6 +49,15 @@ def check_count(trusts: Sequence[Trust]) -> None:
         )
 
 
+def check_slash(issuer: str, known: Collection[str]) -> None:
+    """Raises IdentityError if the issuer differs from a `known` one only by a final slash. Some issuers do end in one,
+    and tokens are compared exactly."""
+    if issuer not in known and (meant := [one for one in known if one.rstrip("/") == issuer.rstrip("/")]):
+        raise IdentityError(
+            f"The issuer {issuer} differs from that of the setting oidc_issuers by a final slash: write {meant[0]}"
+        )
+
+
 def unite(*parts: Iterable[Trust]) -> tuple[Trust, ...]:
     """Returns the subjects that any part has, in the stored form."""
     return _group(_split(one for part in parts for one in part))
@@ -67,6 +76,16 @@ def intersect(first: Iterable[Trust], *others: Iterable[Trust]) -> tuple[Trust, 
 def describe_trust(trust: Trust) -> str:
     """Returns the trust in words."""
     return f"{', '.join(trust.subjects)} of {trust.issuer} for {trust.audience}"
+
+
+def list_variables(role_arn: str, endpoint: str, region: str) -> dict[str, str]:
+    """Returns the environment with which AWS's SDKs act as the role. The path of the token is an example."""
+    return {
+        "AWS_ROLE_ARN": role_arn,
+        "AWS_WEB_IDENTITY_TOKEN_FILE": "/var/run/secrets/cqs/token",
+        **{f"AWS_ENDPOINT_URL_{service}": endpoint for service in ("STS", "SQS", "SNS")},
+        **dict.fromkeys(("AWS_REGION", "AWS_DEFAULT_REGION"), region),
+    }
 
 
 def _check_text(what: str, text: str) -> None:

@@ -102,6 +102,24 @@ class DropKeyRequest(Shape, frozen=True, kw_only=True, gc=False):
     key_id: str
 
 
+class AddTrustRequest(Shape, frozen=True, kw_only=True, gc=False):
+    """Asks that the holders of these tokens may act as a user. In a subject, `*` stands for any text."""
+
+    user_name: str
+    issuer: str
+    audience: str
+    subjects: list[str]
+
+
+class DropTrustRequest(Shape, frozen=True, kw_only=True, gc=False):
+    """Asks to end a user's trust in an issuer: for every audience and all subjects, unless it names some."""
+
+    user_name: str
+    issuer: str
+    audience: str = ""
+    subjects: list[str] = []
+
+
 class ResealKeysRequest(Shape, frozen=True, kw_only=True, gc=False):
     """Asks to encrypt the stored keys again with the first master key."""
 
@@ -113,6 +131,14 @@ class KeyEntry(Output, frozen=True, kw_only=True, gc=False):
     enabled: bool
     created_at: int
     last_used_at: int | None = None
+
+
+class TrustEntry(Output, frozen=True, kw_only=True, gc=False):
+    """Describes the tokens whose holders may act as a user."""
+
+    issuer: str
+    audience: str
+    subjects: list[str]
 
 
 class UserEntry(Output, frozen=True, kw_only=True, gc=False):
@@ -127,6 +153,9 @@ class UserEntry(Output, frozen=True, kw_only=True, gc=False):
     created_at: int
     keys: list[KeyEntry]
     policy: str = ""
+    trusts: list[TrustEntry] = []
+    role_arn: str = ""
+    """Only a user with trusts has one."""
 
 
 class ListUsersResult(Output, frozen=True, kw_only=True, gc=False):

@@ -19,6 +19,10 @@ def add_restricted_user(server):
     server.run("user", "add", "shop", "--send", "orders")
 
 
+def add_trust(server):
+    server.run("user", "add", "shop", "--role=operator", "--issuer=kubernetes", "--audience=cqs", "--subject=shop")
+
+
 def send_message(server):
     server.call("CreateQueue", QueueName="orders")
     server.call("SendMessage", "orders", MessageBody="x")
@@ -28,6 +32,7 @@ FIRST_USES = {
     features.IDENTITY_POLICIES: ({}, add_restricted_user),
     features.SEALED_SECRETS: ({}, write_topics),
     features.ENCRYPTED_MESSAGES: ({"encrypt_messages": True, "master_key": MASTER_KEY}, send_message),
+    features.TRUSTS: ({}, add_trust),
 }
 """The settings of a new server, and the calls that make it store the feature's data."""
 

@@ -56,6 +56,22 @@ async def test_a_key_is_deleted_only_after_its_id_was_typed(desk):
     assert "No such key" in (await desk.get(path)).words
 
 
+async def test_a_trust_is_added_shown_and_removed(desk):
+    form = {"issuer": "https://id.example.org", "audience": "cqs"}
+    refused = await desk.post("/users/shop/trusts/add", form, subjects="**")
+    assert refused.status == 422 and "To trust every subject" in refused.words and form["issuer"] in refused.text
+
+    page = await desk.post("/users/shop/trusts/add", form, subjects='<b>"a"\r\n\r\nb:*\r\n')
+    assert "oidc_issuers" in read_flash(page)[1] and "<b>" not in page.text
+    assert f"AWS_ROLE_ARN=arn:aws:iam::{ACCOUNT}:role/shop" in page.text
+
+    removal = form | {"subject": unescape(re.search(r'name="subject" value="(.*?)"', page.text)[1])}
+    assert "was removed" in (await desk.post("/users/shop/trusts/drop", removal)).words
+    again = await desk.post("/users/shop/trusts/drop", removal)
+    assert again.status == 422 and "It trusts b:* of https://id.example.org for cqs." in again.words
+    assert "no longer trusts" in (await desk.get("/changes")).words
+
+
 async def test_unsubscribing_asks_first(desk):
     await desk.bench.create("orders")
     topic = await make_topic(desk.bench.engine, "events", {"orders": {}})

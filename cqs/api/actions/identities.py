@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from cqs.api.context import Context
 from cqs.auth.accounts import Accounts
-from cqs.auth.no_effect import check_credential, check_restriction, check_rights
+from cqs.auth.no_effect import check_credential, check_issuer, check_restriction, check_rights
 from cqs.errors import (
     AccessDenied,
     IdentityError,
@@ -26,6 +26,7 @@ from cqs.errors import (
     UnsupportedOperation,
 )
 from cqs.model.identity import Mode, Role, User
+from cqs.model.trusts import build_trust
 from cqs.service.access_check import Resources, explain_access, read_engine
 from cqs.shapes import identities as shapes
 from cqs.shapes.shape import Shape
@@ -133,6 +134,21 @@ async def drop_key(admin: Administrator, request: shapes.DropKeyRequest) -> shap
     return shapes.DropResult(warnings=check_restriction(admin.resources.mode))
 
 
+async def add_trust(admin: Administrator, request: shapes.AddTrustRequest) -> shapes.UserResult:
+    await _find_user(admin, request.user_name)
+    await admin.accounts.add_trust(request.user_name, build_trust(request.issuer, request.audience, request.subjects))
+    user = await _find_user(admin, request.user_name)
+    warnings = check_credential(user.user_name, is_enabled=user.enabled)
+    return shapes.UserResult(user=user, warnings=warnings + check_issuer(request.issuer, admin.accounts.issuers))
+
+
+async def drop_trust(admin: Administrator, request: shapes.DropTrustRequest) -> shapes.UserResult:
+    await _find_user(admin, request.user_name)
+    await admin.accounts.drop_trust(request.user_name, request.issuer, request.audience, request.subjects)
+    user = await _find_user(admin, request.user_name)
+    return shapes.UserResult(user=user, warnings=check_restriction(admin.resources.mode))
+
+
 async def reseal_keys(admin: Administrator, request: shapes.ResealKeysRequest) -> shapes.ResealKeysResult:
     """Encrypts the stored keys again with the first master key. Dispatch admits only the server's own account."""
     count, sealing_keys, data_keys = await admin.accounts.reencrypt()
@@ -144,7 +160,7 @@ Act = Callable[[Administrator, Any], Awaitable[Shape | None]]
 ALL: tuple[Act, ...] = (
     *(list_users, add_user, set_password, set_role, set_user_enabled, drop_user),
     *(add_restricted_user, set_user_policy, check_access),
-    *(add_key, set_key_enabled, drop_key, reseal_keys),
+    *(add_key, set_key_enabled, drop_key, add_trust, drop_trust, reseal_keys),
 )
 
 
@@ -252,4 +268,9 @@ def _to_entry(user: User, keys: list[shapes.KeyEntry]) -> shapes.UserEntry:
         created_at=user.created_ms,
         keys=keys,
         policy=user.policy,
+        trusts=[
+            shapes.TrustEntry(issuer=one.issuer, audience=one.audience, subjects=list(one.subjects))
+            for one in user.trusts
+        ],
+        role_arn=user.role_arn if user.trusts else "",
     )

@@ -114,7 +114,10 @@ class Reloader:
         for one in differences:
             _log.warning("users_file_differs", reason=one.text, hint=one.to_do)
         self.trouble = _NOT_APPLIED if any(one.is_refusal for one in differences) else ""
-        if self.config.security.auth != "open" and not (await self.accounts.identities()).keys:
+        if self.config.security.auth == "open":
+            return
+        stored = await self.accounts.identities()
+        if not (stored.keys or any(user.trusts for user in stored.users)):
             _log.warning("no_access_keys", hint="no request can be signed: run `cqs user add` and `cqs key add`")
 
 

@@ -239,7 +239,8 @@ def _build_services(
 ) -> AuthServices:
     cipher = Cipher(master_keys or _master_keys(config))
     credentials = Credentials(identities, cipher, clock, store_secret=store_secret)
-    accounts = Accounts(identities, cipher, Passwords(), clock, credentials, config.behaviour.account, backend.require)
+    home, issuers = config.behaviour.account, [one.url for one in config.security.oidc_issuers]
+    accounts = Accounts(identities, cipher, Passwords(), clock, credentials, home, backend.require, issuers)
     return AuthServices(accounts, credentials)
 
 

@@ -148,6 +148,9 @@ async def change_users(root):
     await root.twice("sqs", "SetUserEnabled", "ann disabled", UserName="ann", Enabled=False)
     await root.sqs("AddKey", "ann key AKIAANN: created", UserName="ann", KeyId="AKIAANN", Secret="hush")
     await root.twice("sqs", "SetKeyEnabled", "key AKIAANN: disabled", KeyId="AKIAANN", Enabled=False)
+    trust = {"UserName": "ann", "Issuer": "kubernetes", "Audience": "cqs", "Subjects": ["a"]}
+    await root.twice("sqs", "AddTrust", "ann trusts a of kubernetes for cqs", **trust)
+    await root.sqs("DropTrust", "ann no longer trusts a of kubernetes for cqs", **trust)
     await root.sqs("DropKey", "key AKIAANN: deleted", KeyId="AKIAANN")
     accounts = root.world.auth.accounts
     accounts.cipher = Cipher([b"n" * 32])

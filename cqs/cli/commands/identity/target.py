@@ -172,6 +172,14 @@ class _Data:
                 click.echo(f"cqs: chown the files in {folder} to its owner, or the server fails: {error}", err=True)
 
 
+def locate(target: Target) -> tuple[str, str]:
+    """Returns the URL and the region of the target's server, as far as this machine can tell."""
+    if isinstance(target, _Data):
+        return local_url(target.config.listening), target.config.behaviour.region
+    assert isinstance(target, _Endpoint)
+    return split_endpoints(target.url)[0], os.environ.get("AWS_REGION") or Config().behaviour.region
+
+
 def _name_action(request: Shape) -> str:
     return type(request).__name__.removesuffix("Request")
 

@@ -2,9 +2,11 @@
 
 import json
 import sys
+from collections.abc import Callable
 from typing import BinaryIO
 
 import click
+import msgspec
 
 from cqs.auth.policy.identity import SHORT_FORMS, compose
 from cqs.cli.commands.group import AliasedGroup
@@ -18,10 +20,13 @@ from cqs.cli.commands.identity.identity_command import (
     moment,
     show_warnings,
 )
+from cqs.cli.commands.identity.target import locate
 from cqs.cli.commands.no_effect import warn_of_no_effect
 from cqs.cli.commands.retired import retired_flag
-from cqs.cli.commands.server_command import confirmed
+from cqs.cli.commands.server_command import confirmed, table
+from cqs.errors import CqsError
 from cqs.model.identity import Role
+from cqs.model.trusts import build_trust, list_variables
 from cqs.shapes import identities as shapes
 from cqs.shapes.shape import Shape
 from cqs.util.text import decode_text, read_all
@@ -49,11 +54,31 @@ def _policy_options(function: Change) -> Change:
     return click.option("--policy", "files", multiple=True, type=click.File("rb"), metavar="FILE", help=text)(function)
 
 
+def _trust_options(*required: str) -> Callable[[Change], Change]:
+    options = {
+        "issuer": ("URL", "Issuer of the OpenID Connect tokens, as their claim iss has it, or kubernetes."),
+        "audience": ("TEXT", "Audience of the tokens, as their claim aud has it."),
+        "subject": ("PATTERN", "Subject of the tokens, as their claim sub has it. May be repeated; * is a wildcard."),
+    }
+
+    def add_options(function: Change) -> Change:
+        for name, (metavar, text) in reversed(options.items()):
+            function = click.option(
+                f"--{name}", metavar=metavar, help=text, multiple=name == "subject", required=name in required
+            )(function)
+        return function
+
+    return add_options
+
+
 def _compose(files: tuple[BinaryIO, ...], names: dict[str, tuple[str, ...]]) -> str:
     return compose([decode_text(read_all(file, "--policy"), "--policy") for file in files], names)
 
 
-@click.group(cls=AliasedGroup, help=f"Manage users, who log in to the console and own access keys.\n\n{WHERE}")
+@click.group(
+    cls=AliasedGroup,
+    help=f"Manage users, who log in to the console, own access keys or trust an issuer of tokens.\n\n{WHERE}",
+)
 def command() -> None:
     pass
 
@@ -63,7 +88,8 @@ def command() -> None:
     "add",
     "Create a user.\n\nA user without a password can't log in to the console. If you give --policy, --send or a "
     "similar option, the user's keys can do only what these options allow. If you give only --role, the keys can "
-    "do everything that the role allows, with every queue and topic of the account.",
+    "do everything that the role allows, with every queue and topic of the account.\n\nWith --issuer, --audience and "
+    "--subject, the holders of such tokens can act as the user, and need no key.",
     is_first=True,
 )
 @click.argument("name")
@@ -81,6 +107,7 @@ def command() -> None:
     "--password-stdin", "--stdin", "is_from_input", is_flag=True, help="Read the password from standard input."
 )
 @_policy_options
+@_trust_options()
 def add(
     session: IdentitySession,
     name: str,
@@ -88,16 +115,24 @@ def add(
     role: str | None,
     is_asked: bool,
     is_from_input: bool,
+    issuer: str | None,
+    audience: str | None,
+    subject: tuple[str, ...],
     files: tuple[BinaryIO, ...],
     **names: tuple[str, ...],
 ) -> None:
+    trust = None
+    if issuer is not None or audience is not None or subject:
+        if issuer is None or audience is None or not subject:
+            raise click.UsageError("a trust needs --issuer, --audience and --subject; for every subject, write '*'")
+        build_trust(issuer, audience, subject)  # So that a mistake creates no user.
+        trust = shapes.AddTrustRequest(user_name=name, issuer=issuer, audience=audience, subjects=list(subject))
     if policy := _compose(files, names):
         if is_asked or is_from_input:
             raise click.UsageError("a user with a policy can't log in to the console; leave out the password")
         role = role or Role.OPERATOR.value
-        _change(
-            session, shapes.AddRestrictedUserRequest(user_name=name, role=role, account=account or "", policy=policy)
-        )
+        request = shapes.AddRestrictedUserRequest(user_name=name, role=role, account=account or "", policy=policy)
+        _create(session, request, trust)
         return
     if role is None:
         raise click.UsageError(
@@ -107,13 +142,59 @@ def add(
     if is_from_input:
         warn_of_no_effect("with --password-stdin", "is_asked")
     password = confirmed_password(is_from_input) if is_asked or is_from_input else ""
-    _change(session, shapes.AddUserRequest(user_name=name, role=role, account=account or "", password=password))
+    _create(session, shapes.AddUserRequest(user_name=name, role=role, account=account or "", password=password), trust)
 
 
 @identity_command(command, "list", "List users.")
 def list_users(session: IdentitySession) -> None:
     shown = [_describe_user(user) for user in session.call(shapes.ListUsersRequest(), shapes.ListUsersResult).users]
     session.show(shown, list(shown[0]) if shown else ["user"], map(cells, shown))
+
+
+@identity_command(command, "show", "Show a user, whom it trusts, and the variables with which a workload acts as it.")
+@click.argument("name")
+def show(session: IdentitySession, name: str) -> None:
+    (user,) = session.call(shapes.ListUsersRequest(user_name=name), shapes.ListUsersResult).users
+    shown = _describe_user(user)
+    parts = [table(list(shown), [cells(shown)])]
+    variables = list_variables(user.role_arn, *locate(session.call)) if user.trusts else {}
+    if user.trusts:
+        rows = [(one.issuer, one.audience, subject) for one in user.trusts for subject in one.subjects]
+        parts.append(table(["issuer", "audience", "subject"], rows))
+        parts.append("A workload needs these variables, with its token's path and the URL at which it reaches CQS:")
+        parts.append("\n".join(f"{key}={value}" for key, value in variables.items()))
+    trusts = [msgspec.structs.asdict(one) for one in user.trusts]
+    more = {"trusts": trusts, "role_arn": user.role_arn or None, "variables": variables}
+    session.report(shown | more, "\n\n".join(parts))
+
+
+@identity_command(
+    command,
+    "trust",
+    "Let the holders of an issuer's tokens act as a user.\n\nThe subjects are added to those that the user trusts "
+    "already. To trust every subject of the issuer, write --subject '*'.",
+)
+@click.argument("name")
+@_trust_options("issuer", "audience", "subject")
+def add_trust(session: IdentitySession, name: str, issuer: str, audience: str, subject: tuple[str, ...]) -> None:
+    _change(session, shapes.AddTrustRequest(user_name=name, issuer=issuer, audience=audience, subjects=list(subject)))
+
+
+@identity_command(
+    command,
+    "untrust",
+    "End a user's trust in an issuer, and the temporary credentials that rest on it.\n\nWith --audience or --subject, "
+    "only that part is removed. Write each as `cqs user show` prints it.",
+)
+@click.argument("name")
+@_trust_options("issuer")
+def drop_trust(
+    session: IdentitySession, name: str, issuer: str, audience: str | None, subject: tuple[str, ...]
+) -> None:
+    if audience == "":
+        raise click.UsageError("--audience is blank; for every audience, leave it out")
+    request = shapes.DropTrustRequest(user_name=name, issuer=issuer, audience=audience or "", subjects=list(subject))
+    _change(session, request)
 
 
 @identity_command(command, "disable", "Disable a user. The user can't log in, and the user's access keys stop working.")
@@ -214,6 +295,18 @@ def can(session: IdentitySession, name: str, action: str, resource: str, source_
         sys.exit(1)
 
 
+def _create(session: IdentitySession, request: Shape, trust: shapes.AddTrustRequest | None) -> None:
+    if trust is None:
+        _change(session, request)
+        return
+    show_warnings(session.call(request, shapes.UserResult).warnings)
+    try:
+        _change(session, trust)
+    except CqsError:
+        click.echo(f"cqs: {trust.user_name} was created; add its trust with `cqs user trust`", err=True)
+        raise
+
+
 def _change(session: IdentitySession, request: Shape) -> None:
     done = session.call(request, shapes.UserResult)
     show_warnings(done.warnings)
@@ -232,4 +325,5 @@ def _describe_user(user: shapes.UserEntry) -> dict[str, object]:
         "created": moment(user.created_at),
         "id": user.user_id,
         "policy": bool(user.policy),
+        "issuers": sorted({one.issuer for one in user.trusts}),
     }

@@ -68,6 +68,10 @@ def command(file: Path, replace: bool, without_master_key: bool, allow_damaged: 
         click.echo(f"cqs: {file} has no checksum, so only its structure and its messages were verified", err=True)
     if keys := [key.key_id for key in contents.identities.keys if key.is_enabled]:
         click.echo(f"cqs: revoke again what you have revoked since the backup; enabled are {' '.join(keys)}", err=True)
+    if roles := [user.name for user in contents.identities.users if user.trusts and user.is_enabled]:
+        click.echo(
+            f"cqs: remove again the trusts that you have removed since the backup; see {' '.join(roles)}", err=True
+        )
     if given["master_key_file"]:
         as_served = load_settings(given | {"master_key_file": None}).config
         if problem := find_data_key_problem(as_served, contents.identities) or find_key_problem(

@@ -16,5 +16,7 @@ CALLS = {
     "AddKey": {"UserName": "alice"},
     "SetKeyEnabled": {"KeyId": "AKIAALICE", "Enabled": False},
     "DropKey": {"KeyId": "AKIAALICE"},
+    "AddTrust": {"UserName": "alice", "Issuer": "kubernetes", "Audience": "cqs", "Subjects": ["billing"]},
+    "DropTrust": {"UserName": "alice", "Issuer": "kubernetes"},
     "ResealKeys": {},
 }

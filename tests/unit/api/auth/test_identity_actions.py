@@ -12,6 +12,7 @@ from cqs.auth import users_sync
 from cqs.auth.users_file import Declared, DeclaredKey, DeclaredUser
 from cqs.errors import InvalidClientTokenId
 from cqs.model.identity import Mode, Role
+from cqs.model.trusts import build_trust
 from tests.unit.api.auth.identity_calls import CALLS
 from tests.unit.api.signed_world import make_signed_world, members, request_of, said
 from tests.unit.auth.auth_node import OURS, THEIRS
@@ -32,6 +33,7 @@ async def make_world(mode=Mode.SIGNED):
 @pytest.mark.parametrize("action", ACTIONS)
 async def test_only_an_administrator_of_the_account_may(mode, action):
     world = await make_world(mode)
+    await world.auth.accounts.add_trust("alice", build_trust("kubernetes", "cqs", ["shop"]))
     before = await world.auth.accounts.identities()
 
     for user in ("alice", "probe", "bob"):
@@ -100,6 +102,27 @@ async def test_full_access_is_given_only_where_the_call_says_so():
     assert await world.auth.accounts.identities() == before
 
     assert "Policy" not in members(await world.call("root", "SetUserPolicy", UserName="alice", FullAccess=True))["User"]
+
+
+async def test_trusts_are_added_and_removed_by_subject():
+    world = await make_world()
+    add, drop = CALLS["AddTrust"], CALLS["DropTrust"]
+
+    assert "oidc_issuers" in members(await world.call("root", "AddTrust", **add))["Warnings"][0]
+    world.auth.accounts.issuers = ["kubernetes", "https://id.example.org/"]
+    added = members(await world.call("root", "AddTrust", **add | {"Subjects": ["a", "b"]}))
+    assert not added.get("Warnings") and added["User"]["RoleArn"] == f"arn:aws:iam::{OURS}:role/alice"
+    for action, given, reason in (
+        ("AddTrust", add | {"Issuer": "https://id.example.org"}, "final slash"),
+        ("AddTrust", add | {"Subjects": [str(number) for number in range(48)]}, "50 subjects in all"),
+        ("DropTrust", drop | {"Subjects": ["a", "c"]}, "nothing was removed"),
+        ("DropTrust", drop | {"Audience": "other"}, "nothing was removed"),
+    ):
+        assert reason in said(await world.call("root", action, **given))[2]
+
+    left = members(await world.call("root", "DropTrust", **drop, Subjects=["a"]))["User"]["Trusts"]
+    assert left == [{"Issuer": "kubernetes", "Audience": "cqs", "Subjects": ["b", "billing"]}]
+    assert not members(await world.call("root", "DropTrust", **drop))["User"].get("Trusts")
 
 
 async def test_bad_input_is_told():

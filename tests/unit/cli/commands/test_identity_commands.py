@@ -361,3 +361,18 @@ def test_a_dot_segment_is_no_user_name(run):
     refused = run("user", "add", "..", "--role", "operator")
 
     assert refused.exit_code != 0 and "is not a valid user name" in f"{refused.exception}{refused.stderr}"
+
+
+def test_a_user_is_created_with_a_trust_and_shown_with_its_variables(run: Run, told: Callable[..., Any]) -> None:
+    add = "user", "add", "shop", "--send", "orders", "--issuer", "kubernetes", "--audience", "cqs"
+    assert run(*add).exit_code == 2 and isinstance(run(*add, "--subject", "**").exception, IdentityError)
+
+    assert "oidc_issuers" in run(*add, "--subject", "a").stderr
+    more = run("user", "trust", "shop", *add[5:], "--subject", "b", CQS_OIDC_ISSUERS="kubernetes")
+    assert (more.exit_code, more.stderr) == (0, "")
+    assert "AWS_ROLE_ARN=arn:aws:iam::000000000000:role/shop\n" in run("user", "show", "shop").stdout
+    assert told("user", "list")[0]["issuers"] == ["kubernetes"]
+
+    assert run("user", "untrust", "shop", *add[5:], "--subject", "c").exit_code == 3
+    assert told("user", "untrust", "shop", "--issuer", "kubernetes")["issuers"] == []
+    assert "AWS_ROLE_ARN" not in run("user", "show", "shop").stdout

@@ -13,6 +13,7 @@ from cqs.auth.credentials import Credentials
 from cqs.auth.encryption import Cipher
 from cqs.auth.passwords import Passwords
 from cqs.model.identity import DEFAULT_ACCOUNT, Role, User
+from cqs.model.trusts import build_trust
 from cqs.store.cassandra import statements as cql
 from cqs.store.cassandra.identity import REALM, CassandraIdentities
 from cqs.testing.clock import ManualClock
@@ -107,6 +108,10 @@ async def restrict(accounts):
     await accounts.set_policy("bob", POLICY)
 
 
+def trust(*subjects):
+    return build_trust("kubernetes", "cqs", subjects)
+
+
 REVOCATIONS = {
     "disable": lambda accounts: accounts.set_user_enabled("bob", False),
     "demote": lambda accounts: accounts.set_role("bob", Role.READ_ONLY),
@@ -160,6 +165,30 @@ class PartedUsersContract:
         await one.meet()
 
         assert (await one.accounts.user_with_password("bob", NEW)).role is Role.READ_ONLY
+
+    @pytest.mark.parametrize("is_removed_first", [False, True])
+    @pytest.mark.parametrize("other", [VISITS["logout"], lambda accounts: accounts.add_trust("bob", trust("c"))])
+    async def test_a_removed_trust_does_not_come_back(self, sides, other, is_removed_first):
+        one, two = sides
+        await two.accounts.add_trust("bob", trust("a", "b"))
+        await one.meet()
+        steps = [one.accounts.drop_trust("bob", "kubernetes", "", ["a"]), other(two.accounts)]
+        for step in steps if is_removed_first else steps[::-1]:
+            await step
+
+        assert (await one.meet()).trusts == (await two.meet()).trusts == (trust("b"),)
+        await one.accounts.add_trust("bob", trust("a"))
+        await two.accounts.end_sessions("bob")
+        assert (await two.meet()).trusts == (trust("a", "b"),)
+
+    async def test_a_former_accounts_trust_does_not_follow_a_user_that_moved(self, sides):
+        one, two = sides
+        bob = await one.meet()
+        await one.accounts.add_account("222222222222")
+        assert await one.store.save_user(replace(bob, account="222222222222", version=bob.version + 1))
+        await two.accounts.add_trust("bob", trust("a"))
+
+        assert (await one.meet()).trusts == ()
 
     async def test_a_policy_wins_over_what_would_get_around_it(self, sides):
         one, two = sides
