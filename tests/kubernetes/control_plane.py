@@ -52,7 +52,7 @@ class ControlPlane:
             f"--tls-private-key-file={self._key}",
             f"--token-auth-file={self._folder / 'tokens.csv'}",
             "--authorization-mode=RBAC",
-            f"--service-account-issuer={self._url}",
+            "--service-account-issuer=https://kubernetes.default.svc.cluster.local",
             f"--service-account-key-file={self._certificate}",
             f"--service-account-signing-key-file={self._key}",
         )

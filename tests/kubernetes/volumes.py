@@ -38,8 +38,10 @@ def _project(api: Api, pod: Object, source: Object) -> dict[str, str]:
     match source:
         case {"serviceAccountToken": {"path": name}}:
             account = f"{namespace}/serviceaccounts/{pod['spec']['serviceAccountName']}"
+            audience = source["serviceAccountToken"].get("audience")
+            request = {"spec": {"audiences": [audience] if audience else []}}
             try:
-                return {name: api.create(f"{account}/token", {"spec": {}})["status"]["token"]}
+                return {name: api.create(f"{account}/token", request)["status"]["token"]}
             except Gone:
                 return {}
         case {"configMap": {"name": name}}:

@@ -18,6 +18,7 @@ image:
 
 # Settings of CQS by their names, such as `log_level: debug`. A cluster needs `cassandra` and `redis`.
 # Put `account` in quotes, or YAML drops its leading zeros. `auth: open` also needs `open_to_network: true`.
+# With `oidc_issuers: [kubernetes]`, the servers accept the tokens of this Kubernetes cluster's service accounts.
 settings:
   auth: signed
 # The text of a TOML file for CQS, in which you can declare queues and topics.

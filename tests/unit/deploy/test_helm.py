@@ -26,7 +26,7 @@ pytestmark = pytest.mark.extended
 EMBEDDED, PAIR, CLUSTER = (
     yaml.safe_load((EXAMPLES / f"{name}.yaml").read_text()) for name in ("embedded", "pair", "cluster")
 )
-[GUIDE] = re.findall(r"(?s)```yaml\n(.*?)```", (ROOT / "docs/guides/kubernetes.md").read_text())
+[GUIDE] = re.findall(r"(?ms)^```yaml\n(.*?)```", (ROOT / "docs/guides/kubernetes.md").read_text())
 OPTIONS = {
     "image": {"repository": REPOSITORY, "tag": "20270101", "pullSecrets": ["pull"]},
     "settings": {"host": "::", "connections_max": 1_000_000, "console": False, "queues": ["a", "b"]},
@@ -54,6 +54,7 @@ CASES = {
     "storage": {"storage": {"size": "1Ti", "className": "fast"}},
     "parallel": {"embedded": {"podManagementPolicy": "Parallel"}},
     "deployment": PAIR | {"pair": {"kind": "Deployment"}},
+    "service accounts": {"settings": {"oidc_issuers": ["kubernetes"]}},
     "plain pair": {"setup": "pair"},
     "pair with options": PAIR | OPTIONS,
     "cluster with options": CLUSTER | OPTIONS | {"settings": CLUSTER["settings"] | OPTIONS["settings"]},
@@ -329,6 +330,23 @@ def test_a_monitor_needs_no_token_of_the_chart_for_a_server_that_is_open_or_has_
     assert "authorization" not in monitor["spec"]["podMetricsEndpoints"][0]
 
 
+@pytest.mark.parametrize(
+    ("issuers", "is_mounted"),
+    [
+        ("kubernetes", True),
+        (["https://ci.example.com", "kubernetes"], True),
+        ("kubernetes ca=/ca.pem, https://ci.example.com", True),
+        (["https://example.com/kubernetes"], False),
+        ([], False),
+    ],
+)
+def test_a_server_gets_a_token_of_kubernetes_only_to_fetch_its_keys(helm, issuers, is_mounted):
+    pod = find(render(helm, {"settings": {"oidc_issuers": issuers}}), "StatefulSet")["spec"]["template"]["spec"]
+
+    assert ("kubernetes" in [one["name"] for one in pod["containers"][0]["volumeMounts"]]) == is_mounted
+    assert pod["automountServiceAccountToken"] is False
+
+
 def test_an_operator_can_do_without_the_mark_and_its_role(helm):
     assert "shop-store" not in str(render(helm, PAIR | {"settings": {"mark_config_map": ""}}))
 
@@ -374,6 +392,7 @@ def test_values_that_an_upgrade_reuses_need_no_newer_section(helm):
         ({"settings": {"port": 1}}, "decides the setting port"),
         ({"settings": {"users_file": "/x"}}, "in both"),
         ({"config": 'cassandra_keyspace = "other"'}, "config has the line"),
+        ({"config": 'oidc_issuers = ["kubernetes"]'}, "config has the line"),
         ({"setup": "cluster"}, "needs settings.cassandra"),
         (CLUSTER | {"cluster": {}}, "cluster.repair.hosts"),
         ({"cluster": {"nodes": 2}}, "need setup: cluster"),

@@ -75,7 +75,8 @@ tolerations: {{ toJson . }}
 {{- $scheme := include "cqs.scheme" . }}
 {{- $probe := print "port: sqs" (ternary ", scheme: HTTPS" "" .Values.tls.enabled) }}
 {{- $mark := include "cqs.mark" . }}
-{{- $usesApi := or $mark .Values.settings.mark_config_map }}
+{{- $trustsCluster := regexMatch `(^|,)[\s"']*kubernetes([\s"',]|$)` (join "," .Values.settings.oidc_issuers) }}
+{{- $usesApi := or $mark .Values.settings.mark_config_map $trustsCluster }}
 {{- $token := include "cqs.metricsToken" . | fromJson }}
 {{- $annotations := deepCopy .Values.podAnnotations }}
 {{- if not .Values.prometheus.podMonitor }}

@@ -66,8 +66,8 @@
 {{- if and (.Values.service).loadBalancerSourceRanges (ne (toString (.Values.service).type) "LoadBalancer") }}
 {{- fail "service.loadBalancerSourceRanges needs service.type: LoadBalancer." }}
 {{- end }}
-{{- /* The jobs do not read that file, and the probes and the volume would not follow it. */}}
-{{- with regexFind `(?m)^[ \t]*(cassandra[\w-]*|port|data[_-]dir|tls[_-](cert|key))[ \t]*=` .Values.config }}
+{{- /* The jobs do not read that file, and the probes and the volumes would not follow it. */}}
+{{- with regexFind `(?m)^[ \t]*(cassandra[\w-]*|port|data[_-]dir|tls[_-](cert|key)|oidc[_-]issuers)[ \t]*=` .Values.config }}
 {{- fail (printf "config has the line %q. Use it for queues and topics, and the chart's other values for settings." .) }}
 {{- end }}
 {{- if and (or .Values.prometheus.podMonitor (.Values.audit).url) (include "cqs.needsToken" .) (not (include "cqs.metricsToken" . | fromJson)) }}
