@@ -65,13 +65,14 @@ def check_encryption(loaded: Loaded[Config], queues: Sequence[Queue]) -> Iterato
     if security.is_encrypt_messages:
         yield ok("encryption", "new messages are encrypted at rest")
     elif asking and security.auth == Mode.OPEN:
-        text = f"an open server does not encrypt the queues that ask for it: {_join(asking)}"
+        text = f"an open server does not encrypt the queues that ask for it: {join_names(asking)}"
         yield warning("encryption", text, 'set auth = "signed", or encrypt_messages')
     elif asking:
-        yield ok("encryption", f"once all servers have this version, these queues are encrypted: {_join(asking)}")
+        yield ok("encryption", f"once all servers have this version, these queues are encrypted: {join_names(asking)}")
 
 
-def _join(names: set[str]) -> str:
+def join_names(names: set[str]) -> str:
+    """Lists the first few names, and counts the rest."""
     rest = f" and {len(names) - NAMED_MAX:,} more" if len(names) > NAMED_MAX else ""
     return ", ".join(sorted(names)[:NAMED_MAX]) + rest
 

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
 
+from cqs.auth.oidc.issuers import Issuers
 from cqs.cli.doctor.start_checks import try_declared, try_tracing
 from cqs.config import Config, Loaded
 from cqs.errors import CqsError
@@ -32,6 +33,7 @@ async def try_start(loaded: Loaded[Config], clock: Clock) -> list[str]:
     wiring.build_journal(config, clock)
     wiring.build_uploader(config, clock)
     await try_tracing(config)
+    Issuers(config.security.oidc_issuers, clock)
     if config.notifications.webhook_ca:
         wiring.build_webhook_client(config)
     if urls := tuple(url for url in config.backends.redis if url != "spawn"):

@@ -5,6 +5,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
+from cqs.auth.oidc.issuers import Issuers
 from cqs.cli.doctor.running_server import ask_readiness
 from cqs.config import Config, Loaded
 from cqs.config.topics import DeclaredTopic
@@ -31,6 +32,7 @@ async def check_start(loaded: Loaded[Config], stored: Catalogued | None, clock: 
     found = [
         _run_check(lambda: check_workers(config)),
         _run_check(lambda: backends.build_backend(config, clock)),
+        _run_check(lambda: Issuers(config.security.oidc_issuers, clock)),
         await _await_check(try_tracing(config)),
         _run_check(lambda: wiring.build_journal(config, clock))
         or _run_check(lambda: wiring.build_uploader(config, clock))

@@ -18,6 +18,7 @@ import structlog
 from cqs import __version__
 from cqs.api.forwarding.handshake import seal_key
 from cqs.coherence.evidence.settling import Settler
+from cqs.auth.oidc.issuers import Issuers
 from cqs.config import Config, Loaded
 from cqs.errors import ConfigError, CqsError
 from cqs.model import features
@@ -207,6 +208,7 @@ async def _rehearse(config: Config, backend: Backend) -> list[str]:
 
 async def _rehearse_parts(config: Config) -> None:
     await asyncio.to_thread(wiring.build_webhook_client, config)  # It reads all authorities.
+    await asyncio.to_thread(Issuers, config.security.oidc_issuers, SystemClock())
     if (tracing := wiring.build_tracing(config)) is not None:
         await tracing.close()
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import os
 import re
 import sys
 
@@ -22,7 +23,11 @@ from cqs.util.terminal import escape_text
     help="Test a client's calls through this URL, instead of checking settings. Give several as URL,URL.",
 )
 @click.option("--queue-prefix", metavar="NAME", help="With --endpoint: prefix for the name of the test queue.")
-def command(form: str, endpoint: str | None, queue_prefix: str | None, **given: object) -> None:
+@click.option("--token-file", metavar="FILE", help="OpenID Connect token to check. Default: AWS_WEB_IDENTITY_TOKEN_FILE.")
+@click.option("--role-arn", metavar="ARN", help="Role that the token should get. Default: AWS_ROLE_ARN, or else any role.")
+def command(
+    form: str, endpoint: str | None, queue_prefix: str | None, token_file: str | None, role_arn: str | None, **given: object
+) -> None:
     """Check a configuration, this machine, and the servers that the configuration names. No data is changed.
 
     The command takes the flags of `cqs serve`. It checks whether a server with these settings would start (address,
@@ -32,6 +37,9 @@ def command(form: str, endpoint: str | None, queue_prefix: str | None, **given: 
     For each Redis server, it checks the password, version, role, persistence, eviction, memory and clock. For
     Cassandra, it checks the schema, replication, commit log, data centre, clocks and last repair. To test journal_url,
     it writes the empty file .write-check there. It also checks whether a server takes calls at public_url.
+
+    It gets the keys of each issuer in oidc_issuers, and lists the trusts in other issuers. Given a token, it says which
+    roles the token gets, or why a server with these settings would refuse it. The token is never printed.
 
     With --endpoint, the command takes no settings and acts as a client, using the access key in the AWS_* variables. On
     a test queue of its own, it sends, receives and deletes a small and a large message, and waits for a long poll of 20
@@ -44,18 +52,29 @@ def command(form: str, endpoint: str | None, queue_prefix: str | None, **given: 
         raise click.UsageError("--queue-prefix needs --endpoint")
     if endpoint is not None and any(value not in (None, ()) for value in given.values()):
         raise click.UsageError("--endpoint takes no settings; check those in a run without it")
-    findings = _examine_settings(given) if endpoint is None else _try_endpoints(endpoint, queue_prefix or "")
+    if endpoint is None:
+        findings = _examine_settings(given, token_file, role_arn)
+    elif token_file is None and role_arn is None:
+        findings = _try_endpoints(endpoint, queue_prefix or "")
+    else:
+        raise click.UsageError("--token-file and --role-arn need the server's settings, and not --endpoint")
     click.echo(json.dumps(as_json(findings), indent=2) if form == "json" else escape_text(as_text(findings)))
     sys.exit(0 if is_well(findings) else 1)
 
 
-def _examine_settings(given: dict[str, object]) -> list[Finding]:
+def _examine_settings(given: dict[str, object], token_file: str | None, role_arn: str | None) -> list[Finding]:
+    is_implied = token_file is None and role_arn is None
+    file = os.environ.get("AWS_WEB_IDENTITY_TOKEN_FILE", "") if token_file is None else token_file
+    arn = os.environ.get("AWS_ROLE_ARN", "") if role_arn is None else role_arn
+    if not (file or is_implied):
+        raise click.UsageError("name the file of a token with --token-file")
     loaded = load_settings(given)
     with loading():
         from cqs.cli.doctor.examine import examine
+        from cqs.cli.doctor.issuer_checks import Presented
         from cqs.util.clock import SystemClock
 
-    return asyncio.run(examine(loaded, SystemClock()))
+    return asyncio.run(examine(loaded, SystemClock(), Presented(file, arn, is_implied) if file else None))
 
 
 def _try_endpoints(endpoint: str, prefix: str) -> list[Finding]:
