@@ -8,6 +8,7 @@ import sys
 
 import boto3
 import pytest
+from botocore.config import Config
 
 from cqs.store.sqlite.data_dir import LOCK_NAME
 from tests.integration.process import ROOT, START_S_MAX, serving, serving_by
@@ -17,7 +18,6 @@ from tests.support.waiting import wait_until
 pytestmark = pytest.mark.slow
 
 DEFERRED = {"aiohttp", "jinja2", "prometheus_client", "cqs.admin.app"}
-OPTIONAL = {"rich.console", "redis", "hiredis", "psutil", "joserfc", "authlib"}
 KEYS = {"aws_access_key_id": "any", "aws_secret_access_key": "any"}
 FEW_CLIENTS = "--connections-max", "100"
 """So that a machine with a low limit on open files also defers the loading."""
@@ -34,7 +34,7 @@ def test_readiness_and_the_life_of_a_message_need_no_deferred_library(flags, tmp
     """The timer for loading them is put off, and an import of one of them would end the process."""
     guard = (
         "import os, cqs.util.imports\nwith cqs.util.imports.importing_server(): import cqs.server.main\n"
-        f"cqs.server.main.LOAD_DELAY_S = 3600; unwanted = {DEFERRED | OPTIONAL}\n"
+        f"cqs.server.main.LOAD_DELAY_S = 3600; unwanted = {DEFERRED | {'rich.console', 'redis', 'hiredis', 'psutil'}}\n"
         "assert not unwanted & sys.modules.keys(), unwanted & sys.modules.keys()\n"
         "sys.addaudithook(lambda event, about: event == 'import' and about[0] in unwanted and os._exit(9))"
     )
@@ -48,6 +48,25 @@ def test_readiness_and_the_life_of_a_message_need_no_deferred_library(flags, tmp
         (message,) = sqs.receive_message(QueueUrl=url)["Messages"]
         sqs.delete_message(QueueUrl=url, ReceiptHandle=message["ReceiptHandle"])
         sqs.close()
+
+        assert server.stop()[0] == 0
+
+
+def test_server_without_issuers_loads_no_library_for_tokens(tmp_path):
+    guard = (
+        "import os; unwanted = {'joserfc', 'authlib'}\n"
+        "sys.addaudithook(lambda event, about: event == 'import' and about[0] in unwanted and os._exit(9))"
+    )
+    words = [sys.executable, "-c", SERVE.format(guard), "serve", "--port", "0", "--data-dir", "data", "--auth", "signed"]
+
+    with serving_by(words, tmp_path, dict(os.environ)) as server:
+        assert server.get("/ADMIN")[0] < 500
+        sts = boto3.client("sts", "us-east-1", endpoint_url=server.endpoint, config=Config(retries={"max_attempts": 0}))
+        with pytest.raises(sts.exceptions.InvalidIdentityTokenException):
+            sts.assume_role_with_web_identity(
+                RoleArn="arn:aws:iam::000000000000:role/billing", RoleSessionName="test", WebIdentityToken="a.b.c"
+            )
+        sts.close()
 
         assert server.stop()[0] == 0
 

@@ -37,8 +37,8 @@ _log = structlog.get_logger("cqs.issuers")
 class Issuer:
     """Caches the discovery document and the keys of one issuer. One fetch runs at a time, and callers share it."""
 
-    def __init__(self, source: Source, clock: Clock) -> None:
-        self.source, self._clock = source, clock
+    def __init__(self, source: Source, clock: Clock, *, is_logged: bool) -> None:
+        self.source, self._clock, self._is_logged = source, clock, is_logged
         self.name = "" if source.entry.url == KUBERNETES else source.entry.url
         """The claim `iss` of its tokens, or "" until Kubernetes has told it."""
         self.document: Document = {}
@@ -92,20 +92,21 @@ class Issuer:
             failure = str(error)
         finally:
             self._fetch, self._fetched_s = None, self._clock.monotonic_s()
-        if failure and failure != self.failure:
-            _log.warning("issuer_failed", issuer=self.source.entry.url, reason=failure, known_keys=len(self.keys))
-        elif self.failure and not failure:
-            _log.info("issuer_recovered", issuer=self.source.entry.url)
+        if self._is_logged and failure != self.failure:
+            if failure:
+                _log.warning("issuer_failed", issuer=self.source.entry.url, reason=failure, known_keys=len(self.keys))
+            else:
+                _log.info("issuer_recovered", issuer=self.source.entry.url)
         self.failure = failure
 
 
 class Issuers:
     """The issuers whose tokens a server accepts. Belongs to one event loop, and needs no closing."""
 
-    def __init__(self, entries: Iterable[IssuerEntry], clock: Clock, environ: Mapping[str, str] = os.environ) -> None:
+    def __init__(self, entries: Iterable[IssuerEntry], clock: Clock, environ: Mapping[str, str] = os.environ, *, is_logged: bool = True) -> None:
         """Checks the entries' files, but calls nobody. Raises ConfigError."""
         self._clock = clock
-        self.all = [Issuer(Source(entry, environ), clock) for entry in entries]
+        self.all = [Issuer(Source(entry, environ), clock, is_logged=is_logged) for entry in entries]
         self._cluster = next((one for one in self.all if one.source.entry.url == KUBERNETES), None)
         for issuer in self.all:
             try:

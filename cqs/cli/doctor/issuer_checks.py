@@ -36,7 +36,7 @@ async def check_issuers(
 ) -> list[Finding]:
     """Calls each issuer, and returns the findings about them, the trusts and the token."""
     try:
-        issuers = Issuers(config.security.oidc_issuers, clock)
+        issuers = Issuers(config.security.oidc_issuers, clock, is_logged=False)
     except ConfigError:  # `check_start` has reported it.
         return [warning("token", "it was not checked", "correct oidc_issuers first")] if token else []
     await issuers.refresh()
