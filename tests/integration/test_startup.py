@@ -57,7 +57,18 @@ def test_server_without_issuers_loads_no_library_for_tokens(tmp_path):
         "import os; unwanted = {'joserfc', 'authlib'}\n"
         "sys.addaudithook(lambda event, about: event == 'import' and about[0] in unwanted and os._exit(9))"
     )
-    words = [sys.executable, "-c", SERVE.format(guard), "serve", "--port", "0", "--data-dir", "data", "--auth", "signed"]
+    words = [
+        sys.executable,
+        "-c",
+        SERVE.format(guard),
+        "serve",
+        "--port",
+        "0",
+        "--data-dir",
+        "data",
+        "--auth",
+        "signed",
+    ]
 
     with serving_by(words, tmp_path, dict(os.environ)) as server:
         assert server.get("/ADMIN")[0] < 500

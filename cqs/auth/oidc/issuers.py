@@ -103,7 +103,14 @@ class Issuer:
 class Issuers:
     """The issuers whose tokens a server accepts. Belongs to one event loop, and needs no closing."""
 
-    def __init__(self, entries: Iterable[IssuerEntry], clock: Clock, environ: Mapping[str, str] = os.environ, *, is_logged: bool = True) -> None:
+    def __init__(
+        self,
+        entries: Iterable[IssuerEntry],
+        clock: Clock,
+        environ: Mapping[str, str] = os.environ,
+        *,
+        is_logged: bool = True,
+    ) -> None:
         """Checks the entries' files, but calls nobody. Raises ConfigError."""
         self._clock = clock
         self.all = [Issuer(Source(entry, environ), clock, is_logged=is_logged) for entry in entries]

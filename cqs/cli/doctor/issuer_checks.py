@@ -47,7 +47,9 @@ async def check_issuers(
         found.append(warning("auth", text, 'set auth = "signed"'))
     if token is None or (token.is_implied and config.security.auth == Mode.OPEN):
         return found
-    return found + [_soften(one) if token.is_implied else one for one in await _check_token(issuers, users, token, clock)]
+    return found + [
+        _soften(one) if token.is_implied else one for one in await _check_token(issuers, users, token, clock)
+    ]
 
 
 def _soften(found: Finding) -> Finding:

@@ -17,8 +17,8 @@ import structlog
 
 from cqs import __version__
 from cqs.api.forwarding.handshake import seal_key
-from cqs.coherence.evidence.settling import Settler
 from cqs.auth.oidc.issuers import Issuers
+from cqs.coherence.evidence.settling import Settler
 from cqs.config import Config, Loaded
 from cqs.errors import ConfigError, CqsError
 from cqs.model import features

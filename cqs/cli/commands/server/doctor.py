@@ -23,10 +23,19 @@ from cqs.util.terminal import escape_text
     help="Test a client's calls through this URL, instead of checking settings. Give several as URL,URL.",
 )
 @click.option("--queue-prefix", metavar="NAME", help="With --endpoint: prefix for the name of the test queue.")
-@click.option("--token-file", metavar="FILE", help="OpenID Connect token to check. Default: AWS_WEB_IDENTITY_TOKEN_FILE.")
-@click.option("--role-arn", metavar="ARN", help="Role that the token should get. Default: AWS_ROLE_ARN, or else any role.")
+@click.option(
+    "--token-file", metavar="FILE", help="OpenID Connect token to check. Default: AWS_WEB_IDENTITY_TOKEN_FILE."
+)
+@click.option(
+    "--role-arn", metavar="ARN", help="Role that the token should get. Default: AWS_ROLE_ARN, or else any role."
+)
 def command(
-    form: str, endpoint: str | None, queue_prefix: str | None, token_file: str | None, role_arn: str | None, **given: object
+    form: str,
+    endpoint: str | None,
+    queue_prefix: str | None,
+    token_file: str | None,
+    role_arn: str | None,
+    **given: object,
 ) -> None:
     """Check a configuration, this machine, and the servers that the configuration names. No data is changed.
 
