@@ -5,6 +5,8 @@ none of them fits a token, so a new key works at once. Anyone can send such toke
 at most. While fetches fail, the last keys stay in use. A file of keys is read for each token.
 """
 
+from __future__ import annotations
+
 import asyncio
 import math
 import os

@@ -1,5 +1,7 @@
 """Gets the keys of one issuer: from a file, from its discovery document, or from the API server of Kubernetes."""
 
+from __future__ import annotations
+
 import asyncio
 import ssl
 from collections.abc import Mapping
