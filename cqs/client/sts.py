@@ -33,6 +33,7 @@ _MARGIN_S, _POLL_S = 5.0, 0.02
 _TOKEN_BYTES_MAX = 20_000
 _ACTION = "AssumeRoleWithWebIdentity"
 _STALE = ("ExpiredToken", "ExpiredTokenException", "InvalidClientTokenId", "MissingAuthenticationToken")
+_WHY = "the server's log says why (access_refused)"
 _CLOSE = "Connection: close\r\n"
 """A renewal may outlast the client's `close`."""
 
@@ -123,7 +124,7 @@ def _adopt(role: AssumedRole, route: Settings, response: Response) -> None:
         if code := root.findtext("{*}Error/{*}Code"):
             refusal = build_refusal(route, root.findtext("{*}Error/{*}Message") or code, code, response)
             refusal.is_transient |= code == "IDPCommunicationError"
-            raise refusal
+            raise refusal.hinted(_WHY) if code in ("AccessDenied", "InvalidIdentityToken") else refusal
         found = {one.tag.rpartition("}")[2]: one.text or "" for one in root.iterfind("*/{*}Credentials/*")}
         keys, now = Keys(found["AccessKeyId"], found["SecretAccessKey"], found["SessionToken"]), datetime.now(UTC)
         issued = parsedate_to_datetime(response.date.decode()) if response.date else now

@@ -186,8 +186,8 @@ def _find_hint(code: str, settings: Settings) -> str:
     keys = settings.keys
     if code == "MissingAuthenticationToken" and settings.withholds_token:
         return f"{_HINTS[code]}, or set AWS_ENDPOINT_URL_STS to {settings.endpoint} to assume AWS_ROLE_ARN there"
-    if code == "InvalidClientTokenId" and keys is not None and keys.token:
-        return ", and without AWS_SESSION_TOKEN"
+    if keys is not None and keys.token:
+        return ": replace the keys and AWS_SESSION_TOKEN with new ones" if code == "ExpiredToken" else ""
     if (code == "MissingAuthenticationToken") is (keys is None):
         return _HINTS.get(code, "").format(keys and keys.key_id)
     return ""

@@ -117,7 +117,7 @@ def test_who_has_no_key_is_told_where_it_is_looked_for(keys: Keys | None, is_tol
             "The token is invalid.",
             "invalid: AWS_ACCESS_KEY_ID is AKID, which is no key of this server",
         ),
-        (Keys("AKID", "s", "token"), "Sign with a key.", "^Sign with a key, and without AWS_SESSION_TOKEN$"),
+        (Keys("AKID", "s", "token"), "The session has ended.", "^The session has ended.$"),
     ],
 )
 def test_who_has_another_servers_key_or_a_session_is_told_which(keys: Keys, text: str, told: str) -> None:
