@@ -10,12 +10,12 @@ The server's `Date` measures their life and corrects the signatures' time, so th
 
 import copy
 import math
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
 from datetime import UTC, datetime
 from email.utils import parsedate_to_datetime
 from time import monotonic
-from typing import TYPE_CHECKING
+from typing import Any, Protocol
 from xml.etree import ElementTree
 
 from cqs.client import optional, sns
@@ -25,9 +25,6 @@ from cqs.client.role import AssumedRole
 from cqs.client.signer import Keys
 from cqs.client.wire import TIMEOUT_S, Response, build_refusal, build_request, decode_result
 
-if TYPE_CHECKING:
-    from cqs.client.caller import Caller
-
 RETRY_S = 10.0
 _MARGIN_S, _POLL_S = 5.0, 0.02
 _TOKEN_BYTES_MAX = 20_000
@@ -36,6 +33,16 @@ _STALE = ("ExpiredToken", "ExpiredTokenException", "InvalidClientTokenId", "Miss
 _WHY = "the server's log says why (access_refused)"
 _CLOSE = "Connection: close\r\n"
 """A renewal may outlast the client's `close`."""
+
+
+class Caller(Protocol):
+    """The I/O that a renewal needs, as `cqs.client.caller` describes it."""
+
+    async def _exchange(self, route: Settings, request: bytes, timeout_s: float) -> Response: ...
+
+    async def _sleep(self, seconds: float) -> None: ...
+
+    def _spawn(self, call: Callable[[], Coroutine[Any, Any, object]]) -> None: ...
 
 
 async def attempt_as[T](

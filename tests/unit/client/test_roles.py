@@ -127,7 +127,9 @@ async def test_a_lost_renewal_leaves_no_send_in_doubt(call, server, step):
     assert list_signers(server) == ["", "one", "one", "A"]
 
 
-@pytest.mark.parametrize(("step", "text"), [(deny(), "assumed: No: the server's log"), (succeed, "gave no credentials")])
+@pytest.mark.parametrize(
+    ("step", "text"), [(deny(), "assumed: No: the server's log"), (succeed, "gave no credentials")]
+)
 async def test_a_refusal_names_the_role(call, server, step, text):
     server.steps[1] = lambda request: step({})
     with pytest.raises(CallFailed, match=text) as raised:
