@@ -26,7 +26,7 @@ pytestmark = pytest.mark.extended
 EMBEDDED, PAIR, CLUSTER = (
     yaml.safe_load((EXAMPLES / f"{name}.yaml").read_text()) for name in ("embedded", "pair", "cluster")
 )
-[GUIDE] = re.findall(r"(?ms)^```yaml\n(.*?)```", (ROOT / "docs/guides/kubernetes.md").read_text())
+GUIDE, SIGN_IN = re.findall(r"(?ms)^```yaml\n(.*?)```", (ROOT / "docs/guides/kubernetes.md").read_text())
 OPTIONS = {
     "image": {"repository": REPOSITORY, "tag": "20270101", "pullSecrets": ["pull"]},
     "settings": {"host": "::", "connections_max": 1_000_000, "console": False, "queues": ["a", "b"]},
@@ -51,6 +51,7 @@ CASES = {
     "pair": PAIR,
     "cluster": CLUSTER,
     "guide": yaml.safe_load(GUIDE),
+    "sign-in": yaml.safe_load(SIGN_IN),
     "storage": {"storage": {"size": "1Ti", "className": "fast"}},
     "parallel": {"embedded": {"podManagementPolicy": "Parallel"}},
     "deployment": PAIR | {"pair": {"kind": "Deployment"}},
@@ -70,6 +71,7 @@ SECRET = {
     "users.toml": "",
     "postgres": "postgresql://db.invalid/cqs",
     "metrics-token": "a" * 64,
+    "console-client": "b" * 32,
 }
 TLS_FILES = {"cert.pem": "cert.pem", "key.pem": "key.pem", "tls.crt": "cert.pem", "tls.key": "key.pem"}
 
@@ -388,6 +390,7 @@ def test_values_that_an_upgrade_reuses_need_no_newer_section(helm):
         ({"replicas": 2}, "replicas"),
         ({"setup": "three"}, "setup"),
         ({"settings": {"master_key": "x"}}, "master_key is a secret"),
+        ({"settings": {"console_oidc_client_secret": "x"}}, "secret.files.console_oidc_client_secret_file"),
         ({"settings": {"redis": ["redis://:x@redis"]}}, "has a password"),
         ({"settings": {"port": 1}}, "decides the setting port"),
         ({"settings": {"users_file": "/x"}}, "in both"),

@@ -7,7 +7,7 @@
 {{- if regexMatch "[:@][^/]*$" .Values.image.repository }}
 {{- fail "image.repository ends in a tag or a digest. Put that in image.tag, as TAG or TAG@DIGEST." }}
 {{- end }}
-{{- range list "master_key" "metrics_token" "postgres" "redis_password" "cassandra_password" }}
+{{- range list "master_key" "metrics_token" "postgres" "redis_password" "cassandra_password" "console_oidc_client_secret" }}
 {{- if has . $given }}{{ fail (printf "%s is a secret. Put it in the Secret, and its key in secret.files.%s_file." . .) }}{{ end }}
 {{- end }}
 {{- if contains "@" (toString $settings.redis) }}
