@@ -44,6 +44,7 @@ def build_request(action: str, keys: Keys, /, **members: object) -> bytes:
         "Content-Type": "application/x-amz-json-1.0",
         "User-Agent": "Boto3/1.43 md/Botocore#1.43 ua/2.1 os/linux lang/python#3.11",
         "X-Amz-Date": "20261128T000000Z",
+        **({"X-Amz-Security-Token": ""} if keys.token else {}),
         "Authorization": "",
         "amz-sdk-invocation-id": f"{_INVOCATION}{next(_invocations):012}",
         "amz-sdk-request": "attempt=1",

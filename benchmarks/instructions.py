@@ -1,7 +1,7 @@
 """Counts the machine instructions that a server spends on one message, with valgrind's callgrind:
 
     python -m benchmarks.instructions [--workload fifo] [--batch 10] [--user restricted] [--against f086ad4]
-                                      [--python-calls] [FLAG OF cqs serve ...]
+                                      [--role] [--python-calls] [FLAG OF cqs serve ...]
 
 Forty connections send, receive and delete messages of 1 KiB on ten queues, with the headers of boto3. The server is
 paused while they write, so it finds the same requests waiting however busy the machine is, and the count repeats within
@@ -41,6 +41,9 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
+from urllib.request import urlopen
+
+from joserfc import jwk, jwt
 
 from benchmarks import proc
 from benchmarks.boto_requests import KINDS, build_request
@@ -61,6 +64,7 @@ _WARM_UP_ROUNDS = 3
 _BODY = "x" * 1_024
 _TIMEOUT_S = 300
 _KEYS = Keys("AKIABENCHMARK", "the-secret-of-the-benchmark")
+_ISSUER, _SUBJECT = "https://issuer.example.org", "system:serviceaccount:shop:billing"
 _USERS = {
     "unrestricted": 'role = "administrator"\n',
     "restricted": 'create = ["q*"]\nsend = ["q*"]\nreceive = ["q*"]\n',
@@ -71,8 +75,9 @@ class Clients:
     """The connections to one server, which call in lockstep."""
 
     def __init__(
-        self, server: subprocess.Popen[bytes], links: Sequence[socket.socket], batch: int, workload: str
+        self, server: subprocess.Popen[bytes], links: Sequence[socket.socket], batch: int, workload: str, keys: Keys = _KEYS
     ) -> None:
+        self._keys = keys
         self._server, self._links, self._batch, self._workload = server, links, batch, workload
         self._sent: list[list[Any]] = []
         self._received: list[tuple[list[Any], list[Any]]] = []
@@ -136,7 +141,7 @@ class Clients:
         assert not any(answer.get("Failed") for answer in answers), answers
 
     def _call(self, action: str, inputs: Sequence[dict[str, Any]]) -> list[Any]:
-        answers = self._exchange([build_request(action, _KEYS, **members) for members in inputs])
+        answers = self._exchange([build_request(action, self._keys, **members) for members in inputs])
         return [json.loads(answer or b"{}") for answer in answers]
 
     def _exchange(self, requests: Sequence[bytes]) -> list[bytes]:
@@ -177,7 +182,7 @@ class WaitingClients(Clients):
 
     def _poll(self, links: Sequence[socket.socket]) -> None:
         options = {"MaxNumberOfMessages": self._batch, "WaitTimeSeconds": 20}
-        self._write(links, [build_request("ReceiveMessage", _KEYS, **self._pollers[link], **options) for link in links])
+        self._write(links, [build_request("ReceiveMessage", self._keys, **self._pollers[link], **options) for link in links])
 
 
 def _build_sns_request(action: str, **parameters: str) -> bytes:
@@ -236,8 +241,8 @@ class CallCounter(Callgrind):
         return int(vars(pstats.Stats(str(self.folder / f"profile.{number}")))["total_calls"])
 
 
-def count(source: Path, counter: Callgrind, workload: str, batch: int, flags: Sequence[str]) -> dict[str, int]:
-    """The count for one message by stage, of the code in `source`."""
+def count(source: Path, counter: Callgrind, workload: str, batch: int, flags: Sequence[str], token: str = "") -> dict[str, int]:
+    """The count for one message by stage, of the code in `source`. With `token`, the clients assume a role."""
     with serve(source, counter, flags) as (server, port), ExitStack() as stack:
 
         def connect(count: int) -> list[socket.socket]:
@@ -246,7 +251,8 @@ def count(source: Path, counter: Callgrind, workload: str, batch: int, flags: Se
             ]
 
         links, rounds = connect(_CONNECTIONS.get(workload, CONNECTIONS)), ROUNDS // batch
-        clients = (WaitingClients if workload == "long-polls" else Clients)(server, links, batch, workload)
+        keys = _assume_role(port, token) if token else _KEYS
+        clients = (WaitingClients if workload == "long-polls" else Clients)(server, links, batch, workload, keys)
         if isinstance(clients, WaitingClients):
             clients.begin_polls(connect(POLLERS))
         for stage in STAGES * _WARM_UP_ROUNDS:  # Python specializes code that has run a few times.
@@ -289,6 +295,23 @@ def _declare_user(kind: str, path: Path) -> list[str]:
     return ["--auth=signed", f"--users-file={path}"]
 
 
+def _add_trust(users_file: Path, keys_file: Path) -> str:
+    """Makes the file's user a role, writes the keys of the issuer that it trusts, and returns a token."""
+    key = jwk.ECKey.generate_key(auto_kid=True)
+    keys_file.write_text(json.dumps({"keys": [key.as_dict(private=False)]}))
+    with users_file.open("a") as file:
+        file.write(f'trust = [{{ issuer = "{_ISSUER}", audience = "cqs", subjects = ["{_SUBJECT}"] }}]')
+    claims = {"iss": _ISSUER, "aud": "cqs", "sub": _SUBJECT, "exp": int(time.time()) + 3_600}
+    return jwt.encode({"alg": "ES256", "kid": key.kid}, claims, key)
+
+
+def _assume_role(port: int, token: str) -> Keys:
+    form = {"Action": "AssumeRoleWithWebIdentity", "RoleArn": "arn:aws:iam::000000000000:role/benchmark"}
+    form |= {"RoleSessionName": f"botocore-session-{int(time.time())}", "WebIdentityToken": token}
+    with urlopen(f"http://127.0.0.1:{port}/", urlencode(form).encode(), _TIMEOUT_S) as answer:
+        return Keys(*re.findall(r"<(?:AccessKeyId|SecretAccessKey|SessionToken)>(.*?)<", answer.read().decode()))
+
+
 def _is_ready(port: int) -> bool:
     """A probe with a query waits for the parts that are loaded after the start, which must not be counted."""
     return is_answering(f"http://127.0.0.1:{port}/ready?loaded")
@@ -317,6 +340,7 @@ def main() -> None:
     parser.add_argument("--python-calls", action="store_true", help="count calls of Python functions")
     parser.add_argument("--batch", type=int, choices=range(1, 11), metavar="N", help="messages in a call")
     parser.add_argument("--user", choices=_USERS, help="check signatures, of a user without or with a policy")
+    parser.add_argument("--role", action="store_true", help="with --user, sign with temporary credentials")
     parser.add_argument("--against", metavar="COMMIT", help="also count this commit, and print the ratios")
     parser.add_argument(
         "--keep", type=Path, metavar="FOLDER", help="keep the profiles, for callgrind_annotate or pstats"
@@ -325,6 +349,8 @@ def main() -> None:
     is_topic = options.workload in _TOPIC_WORKLOADS
     if is_topic and (options.user or options.batch not in (None, 10)):
         parser.error("a topic is counted without --user, and with --batch 10")
+    if options.role and not options.user:
+        parser.error("--role needs --user")
     batch = options.batch or (10 if is_topic else 1)
     if not options.python_calls and shutil.which("valgrind") is None:
         sys.exit("This needs valgrind: apt install valgrind")
@@ -336,6 +362,10 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as temporary:
         if options.user:
             flags = [*_declare_user(options.user, Path(temporary, "users.toml")), *flags]
+        token, keys_file = "", Path(temporary, "keys.json")
+        if options.role:
+            token = _add_trust(Path(temporary, "users.toml"), keys_file)
+            flags.append(f"--oidc-issuers={_ISSUER} keys={keys_file}")
         sources = {"this tree": ROOT}
         if options.against:
             sources[options.against] = extract_commit(options.against, Path(temporary, "source"))
@@ -344,7 +374,7 @@ def main() -> None:
         for name, source in sources.items():
             folder = Path(tempfile.mkdtemp(dir=options.keep or temporary)).absolute()
             counter = CallCounter(folder) if options.python_calls else Callgrind(folder)
-            by_stage = count(source, counter, options.workload, batch, flags).values()
+            by_stage = count(source, counter, options.workload, batch, flags, token).values()
             rows.append([*by_stage, sum(by_stage)])
             print(f"{name:<19}", *(f"{figure:>9,}" for figure in rows[-1]), flush=True)
         if options.against:

@@ -1,7 +1,6 @@
 """Warns of a policy's Deny statements that can never match, wholly or in part. AWS and CQS accept such a statement, but
 its author believes in a protection that is not there. The warnings are safe to print."""
 
-import re
 from collections.abc import Collection, Iterator
 
 from cqs.auth.policy import identity, parser
@@ -28,8 +27,6 @@ _ASKED_OF_RESOURCE = {
 }
 """The permissions about which each action asks the policy of its queue or topic."""
 _ARN_FIELDS = ("arn", "partition", "service", "region", "account", "name")
-_OF_USER = re.compile(r"arn:aws:(?:iam::(\w+):(?:user|role)/([^/]+)|sts::(\w+):assumed-role/([^/]+)/[^/]+)")
-"""Matches the ARN of a user, of its role and of a session, with the account and the user's name."""
 _NOBODY, _TOPICS = Caller(account=""), Caller(account="", service=SERVICE)
 
 
@@ -125,9 +122,7 @@ def _check_resource_deny(deny: Statement, arn: str, principals: Collection[str] 
 def _can_call(principal: Principal, known: Collection[str] | None) -> bool:
     if principal.covers(_TOPICS):
         return True
-    name = principal.account
-    if user := _OF_USER.fullmatch(principal.arn):
-        name = "arn:aws:iam::{}:user/{}".format(*filter(None, user.groups()))
+    name = principal.account or parser.find_user_arn(principal.arn)
     return bool(name) and (known is None or name in known)
 
 

@@ -25,6 +25,7 @@ _STATEMENT_MEMBERS = {"Sid", "Effect", "Condition", *_NEGATABLE, *(f"Not{name}" 
 _PRINCIPAL_KINDS = {"AWS", "Service", "Federated", "CanonicalUser"}
 _ACCOUNT = re.compile(r"[0-9]{12}|[0-9]{4}-[0-9]{4}-[0-9]{4}")
 _ARN = re.compile(r"arn:aws[a-z-]*:(iam|sts)::([0-9a-z]+):(root|(user|role|assumed-role|federated-user)/[^*?]+)")
+_OF_USER = re.compile(r"arn:aws:(?:iam::(\w+):(?:user|role)/([^/]+)|sts::(\w+):assumed-role/([^/]+)/[^/]+)")
 _UNIQUE_ID = re.compile(r"A[A-Z0-9]{15,127}")
 _RESOURCE = re.compile(r"\*|arn:[!-~]+")
 EVERYBODY, _EVERYTHING = Principal(is_everybody=True), Glob("*")
@@ -159,6 +160,12 @@ def list_users(text: str, account: str) -> set[str]:
     except ValueError:
         return set()
     return {arn[0] for arn in arns if arn and arn[2] == account and arn[3] != "root"}
+
+
+def find_user_arn(arn: str) -> str:
+    """Returns the ARN of the user behind the ARN of a user, a role or a session, or "" if no user can have it."""
+    user = _OF_USER.fullmatch(arn)
+    return "" if user is None else "arn:aws:iam::{}:user/{}".format(*filter(None, user.groups()))
 
 
 def _principal(kind: str, text: str) -> Principal | None:
