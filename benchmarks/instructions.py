@@ -75,7 +75,12 @@ class Clients:
     """The connections to one server, which call in lockstep."""
 
     def __init__(
-        self, server: subprocess.Popen[bytes], links: Sequence[socket.socket], batch: int, workload: str, keys: Keys = _KEYS
+        self,
+        server: subprocess.Popen[bytes],
+        links: Sequence[socket.socket],
+        batch: int,
+        workload: str,
+        keys: Keys = _KEYS,
     ) -> None:
         self._keys = keys
         self._server, self._links, self._batch, self._workload = server, links, batch, workload
@@ -182,7 +187,9 @@ class WaitingClients(Clients):
 
     def _poll(self, links: Sequence[socket.socket]) -> None:
         options = {"MaxNumberOfMessages": self._batch, "WaitTimeSeconds": 20}
-        self._write(links, [build_request("ReceiveMessage", self._keys, **self._pollers[link], **options) for link in links])
+        self._write(
+            links, [build_request("ReceiveMessage", self._keys, **self._pollers[link], **options) for link in links]
+        )
 
 
 def _build_sns_request(action: str, **parameters: str) -> bytes:
@@ -241,7 +248,9 @@ class CallCounter(Callgrind):
         return int(vars(pstats.Stats(str(self.folder / f"profile.{number}")))["total_calls"])
 
 
-def count(source: Path, counter: Callgrind, workload: str, batch: int, flags: Sequence[str], token: str = "") -> dict[str, int]:
+def count(
+    source: Path, counter: Callgrind, workload: str, batch: int, flags: Sequence[str], token: str = ""
+) -> dict[str, int]:
     """The count for one message by stage, of the code in `source`. With `token`, the clients assume a role."""
     with serve(source, counter, flags) as (server, port), ExitStack() as stack:
 

@@ -16,7 +16,6 @@ from collections import OrderedDict, defaultdict
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from hashlib import blake2b
-from hmac import compare_digest
 from typing import NamedTuple
 
 import msgspec
@@ -103,13 +102,13 @@ class Sessions:
         credential = _build_credential(caller, _derive_secret(token, key))
         return Issued(credential, token.decode(), session.expires_s, trust.audience)
 
-    def find(self, key_id: str, token: bytes) -> Credential:
+    def find(self, key_id: str, token: bytes, now_ms: int) -> Credential:
         """Returns the credentials with this key id and session token. Raises ExpiredToken, and InvalidClientTokenId if
         they were not issued here or their role no longer admits them."""
         roles, opened = self._get_roles(), self._opened.get(key_id)
-        if opened is None or not compare_digest(opened.token, token):
-            opened = self._open(key_id, token, roles)
-        if self._clock.now_ms() >= opened.expires_ms:
+        if opened is None or opened.token != token:  # Timing may reveal a token, but never its secret.
+            opened = self._open(key_id, token, roles, now_ms)
+        if now_ms >= opened.expires_ms:
             raise ExpiredToken
         if opened.roles is not roles:
             old = opened.credential
@@ -127,15 +126,15 @@ class Sessions:
         assert caller.session is not None
         return _build_caller(roles, caller.key_id, caller.session, caller.subject)
 
-    def _open(self, key_id: str, token: bytes, roles: Roles) -> _Opened:
+    def _open(self, key_id: str, token: bytes, roles: Roles, now_ms: int) -> _Opened:
         """Decrypts a token, and keeps it in place of the oldest ones that have expired or are too many."""
         plain, secret = self._decrypt(key_id, token)
         name, _, subject = plain[_HEAD_BYTES:].rstrip(b"\0").decode().partition(" ")
         session = Session(plain[:_TAG_BYTES], name, int.from_bytes(plain[_TAG_BYTES:_HEAD_BYTES]))
-        now_ms, kept = self._clock.now_ms(), self._opened
         if now_ms >= session.expires_s * 1_000:
             raise ExpiredToken
         credential = _build_credential(_build_caller(roles, key_id, session, subject), secret)
+        kept = self._opened
         while kept and (len(kept) >= OPENED_MAX or next(iter(kept.values())).expires_ms <= now_ms):
             kept.popitem(last=False)
         opened = kept[key_id] = _Opened(token, session.expires_s * 1_000, credential, roles)

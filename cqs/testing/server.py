@@ -36,7 +36,7 @@ class Server:
     Keywords are the settings of `cqs serve`, and `config` is its file; `CQS_*` variables are not read. Entering raises
     ConfigError or CannotStart. Safe to use from several threads.
 
-    With `sts`, `environ` also sends all STS calls here, although only GetCallerIdentity is answered.
+    With `sts`, `environ` also sends all STS calls here, although it answers only two of STS's actions.
 
     The file's `host`, `port`, `public_url` and `console` are ignored; pass them as keywords. `console=True` serves
     /ADMIN. Settings for other storage backends are refused.

@@ -2,13 +2,18 @@
 
 import base64
 import json
+import sys
 
 import boto3
 import pytest
 
+from tests.integration.forwarding import read_metric, start_both
+from tests.integration.pair import postgres, settings, start, until_active  # noqa: F401 (fixtures)
 from tests.integration.process import serving
 from tests.integration.signed import OURS, said
+from tests.support import launcher
 from tests.support.issuer import AUDIENCE, SUBJECT, Issuer
+from tests.support.needs import needs
 
 pytestmark = pytest.mark.slow
 OLD, NEW = (base64.b64encode(bytes([one]) * 32).decode() for one in (1, 2))
@@ -45,6 +50,11 @@ def test_credentials_outlast_a_restart_and_a_rotation_but_suit_no_other_store(tm
         session.client("sns").create_topic(Name="news")
         arn = session.client("sts").get_caller_identity()["Arn"]
         server.stop()
+    journal = launcher.run(
+        [sys.executable, "-m", "cqs", "journal", "tail", "--dir", str(tmp_path / "data/journal")],
+        capture_output=True,
+        text=True,
+    )
     issuer.is_down = True
     with serve(tmp_path / "data", issuer, f"{NEW},{OLD}") as server:
         sqs = session.client("sqs", endpoint_url=server.endpoint)
@@ -52,6 +62,7 @@ def test_credentials_outlast_a_restart_and_a_rotation_but_suit_no_other_store(tm
     with serve(tmp_path / "other", issuer, OLD) as server:
         elsewhere = said(session.client("sqs", endpoint_url=server.endpoint).list_queues)
 
+    assert message["Attributes"]["SenderId"] in journal.stdout, journal.stderr
     changes = [json.loads(line) for line in (tmp_path / "data/console/actions.jsonl").read_text().splitlines()]
     assert arn.startswith(f"arn:aws:sts::{OURS}:assumed-role/billing/botocore-session-")
     assert message["Attributes"]["SenderId"].endswith(f":{SUBJECT}")
@@ -60,6 +71,23 @@ def test_credentials_outlast_a_restart_and_a_rotation_but_suit_no_other_store(tm
         ("CreateTopic", "billing", SUBJECT),
     ]
     assert elsewhere == (403, "InvalidClientTokenId")
+
+
+@needs("pg_ctlcluster")
+@pytest.mark.extended
+def test_role_is_assumed_through_a_standby_and_outlasts_its_takeover(tmp_path, issuer, start, monkeypatch):  # noqa: F811
+    flags = "--auth", "signed", "--users-file", str(tmp_path / "users.toml"), "--oidc-issuers", issuer.url
+    first, second = start_both(start, *flags)
+    monkeypatch.setenv("AWS_ENDPOINT_URL", second.endpoint)
+    sqs = boto3.Session(region_name="us-east-1").client("sqs")
+    url = sqs.create_queue(QueueName="orders")["QueueUrl"]
+    assert read_metric(second, "cqs_calls_forwarded_total") == 2
+
+    issuer.is_down = True
+    first.stop()
+    until_active(second)
+
+    assert said(sqs.send_message, QueueUrl=url, MessageBody="tea") == (200, "")
 
 
 def test_open_server_takes_the_account_from_the_role(issuer, monkeypatch):

@@ -88,6 +88,7 @@ _KEY_MATERIAL = {
     "cqs.auth.encryption",
     "cqs.auth.accounts",
     "cqs.auth.key_ring",
+    "cqs.auth.sessions",
     "admin.security.session",
 }
 """Make keys and tokens, which must come from the system's generator and from no seeded one."""

@@ -161,9 +161,9 @@ class SignedAccess:
         verifier = self._find_verifier(signing_name)
         indexed = request.complete_head()
         base = verifier.verify(request.method, request.target, request.headers, request.body, host, indexed).caller
-        now_ms = self._clock.now_ms()
-        if base.session is None:
-            self._used_ms[base.key_id] = now_ms
+        if base.session is not None:
+            return self.add_circumstances(base, request, head) if self._is_enforced or base.policy else base
+        now_ms = self._used_ms[base.key_id] = self._clock.now_ms()
         if not (self._is_enforced or base.policy):
             return base
         return self._find_circumstances(base, request, head, now_ms)

@@ -76,7 +76,7 @@ type _SigningKeys = dict[tuple[str, bytes], tuple[bytes, SigningKey]]
 class Sessions(Protocol):
     """Looks up temporary credentials for the verifier."""
 
-    def find(self, key_id: str, token: bytes) -> Credential:
+    def find(self, key_id: str, token: bytes, now_ms: int) -> Credential:
         """Returns the credentials. Raises InvalidClientTokenId, ExpiredToken."""
 
 
@@ -154,7 +154,7 @@ class Verifier:
         token = values.get(b"x-amz-security-token")
         query_line = canonical_query(query_pairs(query)) if query else b""
         target_lines = (method, path if path == b"/" else canonical_path(path), query_line)
-        return self._check_signature(dated, signature, token, target_lines, values, body)
+        return self._check_signature(dated, signature, token, target_lines, values, body, now_ms)
 
     def present(self, key_id: str) -> Credential:
         """Returns the key as of now. Raises InvalidClientTokenId when it is unknown or disabled, ServiceUnavailable."""
@@ -185,7 +185,8 @@ class Verifier:
         token = members.get(b"X-Amz-Security-Token", values.get(b"x-amz-security-token"))
         unsigned_query = canonical_query(pair for pair in pairs if pair[0] != b"X-Amz-Signature")
         target_lines = (method, canonical_path(path), unsigned_query)
-        return self._check_signature(sigv4_parser.date_claim(claim, time), signature, token, target_lines, values, body)
+        dated = sigv4_parser.date_claim(claim, time)
+        return self._check_signature(dated, signature, token, target_lines, values, body, now_ms)
 
     def _check_signature(
         self,
@@ -195,6 +196,7 @@ class Verifier:
         target_lines: tuple[bytes, bytes, bytes],
         values: Head,
         body: bytes,
+        now_ms: int,
     ) -> Credential:
         claim, time, preamble, is_same_day = dated
         if (declared := values.get(_PAYLOAD)) and (
@@ -206,7 +208,7 @@ class Verifier:
         if token is None:
             credential, keys = self._credentials.find(claim.key_id), self._keys
         else:
-            credential = self._credentials.sessions.find(claim.key_id, token)
+            credential = self._credentials.sessions.find(claim.key_id, token, now_ms)
             keys = credential.signing_keys[self._service]
         if not is_same_day:
             raise self._wrong_scope(claim, time)

@@ -46,7 +46,7 @@ class Keys:
     def find(self, key_id: str) -> Credential | None:
         return self.known.get(key_id)
 
-    def find_session(self, key_id, token):
+    def find_session(self, key_id, token, now_ms):
         if token != self.token:
             raise InvalidClientTokenId
         return replace(self.known[key_id], signing_keys=defaultdict(dict))

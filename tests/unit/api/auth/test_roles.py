@@ -77,7 +77,9 @@ class Pod:
 
     async def call(self, key, action, **given):
         headers = JSON | {"X-Amz-Target": f"AmazonSQS.{action}"}
-        return await self.world.send(self.world.sign("billing", headers=headers, body=json.dumps(given).encode(), **key))
+        return await self.world.send(
+            self.world.sign("billing", headers=headers, body=json.dumps(given).encode(), **key)
+        )
 
     async def send(self, key):
         return said(await self.call(key, "SendMessage", QueueUrl=URL, MessageBody="tea"))[:2]
@@ -242,7 +244,7 @@ async def test_altered_credentials_are_refused(pod, is_cached):
 
     for at, letter in enumerate(token):
         with pytest.raises(InvalidClientTokenId):
-            find(key["key_id"], (token[:at] + ("B" if letter == "A" else "A") + token[at + 1 :]).encode())
+            find(key["key_id"], (token[:at] + ("B" if letter == "A" else "A") + token[at + 1 :]).encode(), 0)
     for wrong in (other["token"], token[:-4], token + "=", token + "AAAA", "?", None):
         assert await pod.send(key | {"token": wrong}) == ENDED
     assert await pod.send({"key_id": "AKIAALICE", "secret": "secret of alice", "token": token}) == ENDED
@@ -385,12 +387,16 @@ async def test_check_of_access_judges_a_role_as_such(pod):
     await pod.accounts.set_role("alice", Role.ADMINISTRATOR)
     await pod.set_policy("Deny", ROLE)
 
-    answer = members(await pod.world.call("alice", "CheckAccess", UserName="billing", Action="SendMessage", Resource=QUEUE))
+    answer = members(
+        await pod.world.call("alice", "CheckAccess", UserName="billing", Action="SendMessage", Resource=QUEUE)
+    )
 
     assert not answer.get("Allowed") and "With an access key it is otherwise" in answer["Reason"]
 
 
-@pytest.mark.parametrize(("arn", "is_known"), [(ROLE, True), (SESSION, True), (ROLE + "2", False), (ROLE + "/a", False)])
+@pytest.mark.parametrize(
+    ("arn", "is_known"), [(ROLE, True), (SESSION, True), (ROLE + "2", False), (ROLE + "/a", False)]
+)
 def test_lint_knows_roles(arn, is_known):
     deny = {"Effect": "Deny", "Principal": {"AWS": arn}, "Action": "sqs:SendMessage", "Resource": "*"}
 
