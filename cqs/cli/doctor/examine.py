@@ -14,7 +14,7 @@ from cqs.cli.doctor.catalog_checks import (
     check_webhooks,
 )
 from cqs.cli.doctor.host_checks import check_host
-from cqs.cli.doctor.issuer_checks import Presented, check_issuers
+from cqs.cli.doctor.issuer_checks import Presented, check_issuers, check_provider
 from cqs.cli.doctor.key_checks import check_keys
 from cqs.cli.doctor.public_url_checks import check_public_url
 from cqs.cli.doctor.running_server import check_same_store
@@ -65,6 +65,7 @@ async def examine(loaded: Loaded[Config], clock: Clock, token: Presented | None 
         with suppress(ConfigError):  # `check_start` has reported it.
             findings += check_webhooks(stored, Mode(config.security.auth), build_webhook_hosts(config), clock.now_ms())
     findings += await check_issuers(config, stored.identities if stored else None, token, clock)
+    findings += await check_provider(config, clock)
     if config.backends.redis:
         check_client()
     if "spawn" in config.backends.redis:

@@ -14,6 +14,7 @@ from cqs.auth.oidc.source import SourceFailed, read_file
 from cqs.auth.sessions import Sessions, find_role, index_roles
 from cqs.cli.doctor.catalog_checks import NAMED_MAX, join_names
 from cqs.config import Config
+from cqs.config.issuers import parse_entry
 from cqs.errors import ConfigError, CqsError, WebIdentityRefused
 from cqs.model.identity import Identities, Mode, User
 from cqs.server.runtime import declared_users, identities
@@ -50,6 +51,22 @@ async def check_issuers(
     return found + [
         _soften(one) if token.is_implied else one for one in await _check_token(issuers, users, token, clock)
     ]
+
+
+async def check_provider(config: Config, clock: Clock) -> list[Finding]:
+    """Calls the provider through which people sign in to the console, if there is one."""
+    if not (text := config.sign_in.console_oidc_issuer):
+        return []
+    part = f"console_oidc_issuer {text}"
+    try:
+        issuers = Issuers([parse_entry(text)], clock, is_logged=False)
+    except ConfigError as refused:
+        return [error(part, str(refused.__cause__), "correct it")]
+    await issuers.refresh()
+    failures = [
+        warning(part, one, "fix that; only passwords work meanwhile") for one in issuers.list_failures().values()
+    ]
+    return failures or [ok(part, "its discovery document and its keys can be read")]
 
 
 def _soften(found: Finding) -> Finding:

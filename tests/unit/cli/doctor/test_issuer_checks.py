@@ -86,6 +86,12 @@ def test_unreachable_issuer_is_a_warning_and_fails_a_token(doctor, issuer):
     assert (code, "error token: The keys of its issuer can't be had" in told) == (1, True)
 
 
+def test_provider_of_the_console_is_called(doctor, issuer):
+    words = "--console-oidc-client-id", "cqs", "--console-oidc-roles", "ops=operator", "--console-oidc-issuer"
+    assert f"ok console_oidc_issuer {issuer.url}:" in doctor("", *words, issuer.url)[1]
+    assert "answered with status 404" in doctor("", *words, issuer.url + "/realms/typo")[1]
+
+
 def test_mistakes_in_the_command_are_named(doctor, issuer):
     token = issuer.mint()
     assert "a token was given in the place of its file" in doctor(token, "--token-file", token)[1]
