@@ -9,7 +9,10 @@ import sys
 import pytest
 
 from tests.compat.other_code import run
-from tests.compat.server import HERE, LAST_RELEASE, Server, copy_sample, export, record_sample
+from tests.compat.postgres_sample import create_settings
+from tests.compat.server import HERE, LAST_RELEASE, ROOT, Server, copy_sample, export, record_sample
+from tests.support.needs import needs
+from tests.support.postgres_server import run_postgres
 
 SAMPLES = HERE / "trusts"
 ISSUER = "https://id.example.org"
@@ -46,6 +49,23 @@ def test_the_last_release_refuses_the_data(tmp_path, tmp_path_factory):
     write_sample(Server(tmp_path, {}))
 
     assert "has schema version 9" in run(release, tmp_path, {}, "-m", "cqs", "user", "list")
+
+
+@pytest.mark.extended
+@needs("pg_ctlcluster")
+def test_in_postgres_a_trust_waits_for_the_last_release_to_stop(tmp_path, tmp_path_factory):
+    release = export(LAST_RELEASE, tmp_path_factory.mktemp("release"))
+    trust = "user", "trust", "shop", "--issuer=kubernetes", "--audience=cqs", "--subject=shop"
+    with run_postgres() as host:
+        settings = create_settings(host)
+        new = Server(tmp_path, settings)
+        with Server(tmp_path, settings | {"node_name": "old"}, release):
+            new.run("user", "add", "shop", "--role=operator")
+            assert "newer version of CQS on these nodes: old." in run(ROOT, tmp_path, settings, "-m", "cqs", *trust)
+        new.run(*trust)
+
+        assert "AWS_ROLE_ARN" in new.run("user", "show", "shop")
+        assert "has version 9" in run(release, tmp_path, settings, "-m", "cqs", "serve")
 
 
 if __name__ == "__main__":
