@@ -97,3 +97,18 @@ def test_a_reader_logs_in_on_an_outdated_page_and_changes_the_password(fresh, lo
     page.get_by_role("button", name="Change password").click()
     expect(page.get_by_role("status").first).to_contain_text("Your password was changed")
     expect(page.locator("h1")).to_have_text("Overview")
+
+
+def test_a_trust_is_added_and_removed(fresh, look):
+    eye = look(base=fresh.url)
+    page = add_user(eye, "billing", "operator")
+    page.get_by_label("Issuer").fill("https://token.actions.githubusercontent.com")
+    page.get_by_label("Audience").fill("cqs")
+    page.get_by_label("Subjects").fill("repo:shop/billing:ref:refs/heads/main\nrepo:shop/tools:*")
+    page.get_by_role("button", name="Add trust").click()
+    expect(page.locator("main")).to_contain_text(f"arn:aws:iam::{ACCOUNT}:role/billing")
+    eye.picture("light-1360/trusts")
+    assert (eye.overflow(), eye.find_squeezed()) == ("", [])
+
+    page.get_by_role("button", name="Remove repo:shop/tools:*").click()
+    expect(page.get_by_role("region", name="Trusted subjects").get_by_role("button")).to_have_count(1)
