@@ -218,8 +218,9 @@ async def _check_principals(context: Context, key: QueueName, policy: str) -> No
         return
     if stored := await engine.coherence.registry_sync.read_current(key):
         named -= parser.list_users(stored.settings.policy, account)
-    known = {user.arn for user in (await engine.accounts.identities()).users}
-    if missing := {arn for arn in named if parser.find_user_arn(arn) not in known}:
+    users = (await engine.accounts.identities()).users
+    roles, named = {user.arn for user in users if user.trusts}, named - {user.arn for user in users}
+    if missing := {arn for arn in named if parser.find_user_arn(arn) not in roles}:
         raise InvalidAttributeValue.of("Policy", f"The principal {min(missing)} does not exist.")
 
 
