@@ -213,7 +213,7 @@ EXTENSIONS: tuple[Operation, ...] = (
     define(redis_servers.list_redis_servers),
     define(redis_servers.add_redis_server),
     define(redis_servers.remove_redis_server),
-    *(define(sts.refuse_lasting_secrets(identities.for_requests(act))) for act in identities.ALL),
+    *(define(sts.refuse_lasting_access(identities.for_requests(act))) for act in identities.ALL),
     define(extensions.list_queues),
     define(pause.get_queue_attributes),
 )

@@ -12,7 +12,7 @@ from cqs.api.errors import ValidationError
 from cqs.auth.oidc.claims import Claims, IssuerUnreachable, TokenExpired, TokenRefused
 from cqs.auth.oidc.issuers import Issuers
 from cqs.shapes import sts as shapes
-from cqs.shapes.identities import AddKeyRequest, SetPasswordRequest
+from cqs.shapes.identities import AddKeyRequest, AddTrustRequest, SetPasswordRequest
 from cqs.shapes.shape import Shape
 
 DURATION_S_MIN, DURATION_S_MAX = 900, 43_200
@@ -60,15 +60,15 @@ async def assume_role_with_web_identity(
     )
 
 
-def refuse_lasting_secrets(act: _Act) -> _Act:
-    """Wraps an action on users, so that a session can't give its own role a key or a password. On AWS a role has
-    neither, though it may be allowed to manage other users."""
+def refuse_lasting_access(act: _Act) -> _Act:
+    """Wraps an action on users, so that a session can't give its own role a key, a password or a further trust. As on
+    AWS, a role may still manage other users."""
 
     @wraps(act)
     async def serve(context: Context, request: Shape) -> Shape | None:
-        is_secret = isinstance(request, AddKeyRequest) or (isinstance(request, SetPasswordRequest) and request.password)
-        caller = context.caller
-        if is_secret and caller.session is not None and getattr(request, "user_name", "") == caller.user:
+        caller, is_password = context.caller, isinstance(request, SetPasswordRequest) and request.password
+        is_lasting = is_password or isinstance(request, AddKeyRequest | AddTrustRequest)
+        if is_lasting and caller.session is not None and getattr(request, "user_name", "") == caller.user:
             raise errors.AccessDenied(
                 f"User: {caller.arn} is not authorized to perform: {context.action} for its own role, since that would "
                 "outlast its temporary credentials"

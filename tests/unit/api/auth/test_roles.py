@@ -342,11 +342,12 @@ async def test_renewing_does_not_reset_the_rate_limit(pod):
     assert [(await pod.send(await pod.assume()))[0] for _ in range(3)] == [200, 200, 429]
 
 
-async def test_session_gives_its_own_role_no_key_and_no_password(pod):
+async def test_session_gives_its_own_role_no_key_password_or_trust(pod):
     await pod.accounts.set_role("billing", Role.ADMINISTRATOR)
     key = await pod.assume()
 
-    for action, more in (("AddKey", {}), ("SetPassword", {"Password": "a long password"})):
+    trust = {"Issuer": "kubernetes", "Audience": "cqs", "Subjects": ["*"]}
+    for action, more in (("AddKey", {}), ("SetPassword", {"Password": "a long password"}), ("AddTrust", trust)):
         assert said(await pod.call(key, action, UserName="billing", **more))[:2] == DENIED
         members(await pod.call(key, action, UserName="alice", **more))
 
