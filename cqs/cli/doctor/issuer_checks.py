@@ -137,7 +137,7 @@ def _check_roles(users: Sequence[User], claims: Claims, role_arn: str, clock: Cl
     refusals = {user.role_arn: _explain_refusal(user, claims, clock) for user in ([named] if named else roles)}
     if admitting := {arn for arn, reason in refusals.items() if not reason}:
         return [ok("role", f"the token gets credentials of {join_names(admitting)}")]
-    to_do = "change the user, or get a token with other claims"
+    to_do = "check the user with `cqs user show`, or get a token with other claims"
     return [error(f"role {arn}", reason, to_do) for arn, reason in refusals.items()][:NAMED_MAX]
 
 

@@ -303,7 +303,7 @@ def _create(session: IdentitySession, request: Shape, trust: shapes.AddTrustRequ
     try:
         _change(session, trust)
     except CqsError:
-        click.echo(f"cqs: {trust.user_name} was created; add its trust with `cqs user trust`", err=True)
+        click.echo(f"cqs: {trust.user_name} was created without the trust; add it with `cqs user trust`", err=True)
         raise
 
 
