@@ -17,6 +17,7 @@ import hmac
 import re
 from binascii import hexlify
 from copy import copy
+from functools import lru_cache
 from hashlib import sha256
 from typing import Protocol
 
@@ -44,10 +45,14 @@ SKEW_MS_MAX = SKEW_S_MAX * 1_000
 EXPIRES_S_MAX = 604_800
 SIGNING_KEYS_MAX, SESSION_SIGNING_KEYS_MAX = 4_096, 4
 
+_DIGEST_LENGTH, _START_BYTES_MAX = 64, 2_048
 _PAYLOAD = b"x-amz-content-sha256"
 _TERMINATOR = b"aws4_request"
 _EXPIRES = re.compile(rb"[0-9]{1,6}")
 _DUMMY = Credential(key_id="", secret=b"a secret that no client has", caller=Caller(account=""))
+_hash_start = lru_cache(maxsize=1_024)(sha256)
+"""Hashes a canonical request up to the hash of its body. That part holds the long session token, and is the same for a
+session's calls of one action within a second. The result is shared: copy it."""
 
 
 class SigningKey:
@@ -204,12 +209,15 @@ class Verifier:
         ):
             raise SignatureDoesNotMatch("The body must be signed: x-amz-content-sha256 must be its SHA-256.")
         canonical = claim.signed.canonical(target_lines, values, hexlify(sha256(body).digest()))
-        to_sign = preamble + hexlify(sha256(canonical).digest())
         if token is None:
+            to_sign = preamble + hexlify(sha256(canonical).digest())
             credential, keys = self._credentials.find(claim.key_id), self._keys
         else:
             credential = self._credentials.sessions.find(claim.key_id, token, now_ms)
-            keys = credential.signing_keys[self._service]
+            keys, start = credential.signing_keys[self._service], canonical[:-_DIGEST_LENGTH]
+            hashed = _hash_start(start).copy() if len(start) <= _START_BYTES_MAX else sha256(start)
+            hashed.update(canonical[-_DIGEST_LENGTH:])
+            to_sign = preamble + hexlify(hashed.digest())
         if not is_same_day:
             raise self._wrong_scope(claim, time)
         signer = credential or _DUMMY

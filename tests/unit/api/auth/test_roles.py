@@ -209,6 +209,19 @@ async def test_session_token_is_padded_on_request(pod):
     assert len(key["token"]) >= 2_049 and await pod.send(key) == OK
 
 
+@pytest.mark.parametrize("token_bytes", [0, 4_096])
+async def test_each_call_of_a_session_within_a_second_has_its_own_body_checked(pod, token_bytes):
+    key, headers = (
+        await pod.assume(MinimumSessionTokenSize=token_bytes),
+        JSON | {"X-Amz-Target": "AmazonSQS.ListQueues"},
+    )
+    first, second = (pod.world.sign("billing", headers=headers, body=body, **key) for body in (b"{}", b"{ }"))
+
+    answers = [await pod.world.send(one) for one in (first, second, first._replace(body=second.body), first)]
+
+    assert [said(one)[0] for one in answers] == [200, 200, 403, 200]
+
+
 async def test_unsigned_request_can_do_nothing_else(pod):
     body = f"Version=2011-06-15&Action={ACTION}".encode()
     for request in (Request(b"POST", b"/?Action=GetCallerIdentity", [], body), Request(b"POST", b"/", [], body[:-1])):
