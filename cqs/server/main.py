@@ -27,6 +27,7 @@ from cqs.api.admission import Admission
 from cqs.api.http.server import HttpServer
 from cqs.api.http.site import Mounts, Site
 from cqs.auth.key_ring import KeyRing
+from cqs.auth.oidc.issuers import Issuers
 from cqs.cluster.worker_rpc import SocketRpc
 from cqs.config import Config, Loaded
 from cqs.config.data_dir import resolve_data_dir
@@ -239,6 +240,8 @@ class _Pair:
     election: Election
     gateway: Gateway
     changes: ChangeCopier
+    issuers: Issuers
+    """A standby fetches their keys too, so that it can take over while an issuer is down."""
     term_over: asyncio.Event = field(default_factory=asyncio.Event)
     is_starting: bool = True
     """Whether the server has not been a standby yet. Until then its operator is still watching, and a wrong setting may
@@ -333,7 +336,7 @@ async def _serve_pair(process: _Process, backend: Backend, election: Election) -
 
     loaded, gateway = process.loaded, Gateway(process.loaded.config, backend, election, process.certificate)
     changes = ChangeCopier(resolve_data_dir(loaded.config.storage) / FOLDER, backend.borrow_changes)
-    pair = _Pair(election, gateway, changes)
+    pair = _Pair(election, gateway, changes, Issuers(loaded.config.security.oidc_issuers, SystemClock()))
 
     async def join() -> None:
         port = process.sockets[0].getsockname()[1]
@@ -394,7 +397,10 @@ async def _stand_by(process: _Process, backend: Backend, pair: _Pair) -> None:
     banner = wiring.build_banner(gateway.engine, config, backend.location, process.sockets[0].getsockname()[1])
     process.on_serving(gateway.engine, replace(banner, role="standby"))
     _log.info("standing_by", reason=gateway.refuse())
-    await standby.wait_for_term(config, backend, pair.election, find_trouble, has_intents=pair.has_intents)
+    with contextlib.ExitStack() as stack:
+        if pair.issuers.all and config.security.auth != Mode.OPEN:
+            stack.callback(pair.issuers.build_loop().start().cancel)
+        await standby.wait_for_term(config, backend, pair.election, find_trouble, has_intents=pair.has_intents)
 
 
 async def _serve_term(process: _Process, backend: Backend, pair: _Pair) -> int:
@@ -453,7 +459,7 @@ async def _serve_store(process: _Process, backend: Backend, pair: _Pair | None =
             await asyncio.to_thread(backend.mark.confirm, await store.secret())
         await cache.start(store)
         await wiring.open_journal(journal, config, clock, rng)
-        auth = await load_identities(config, backend, SystemClock())
+        auth = await load_identities(config, backend, SystemClock(), pair.issuers if pair else None)
         loaded = keep_encrypting(loaded, auth.credentials.identities)
         config = loaded.config
         if journal is not None:

@@ -88,6 +88,7 @@ def test_role_is_assumed_through_a_standby_and_outlasts_its_takeover(tmp_path, i
     until_active(second)
 
     assert said(sqs.send_message, QueueUrl=url, MessageBody="tea") == (200, "")
+    assert said(boto3.Session(region_name="us-east-1").client("sqs").list_queues) == (200, "")  # new credentials
 
 
 def test_open_server_takes_the_account_from_the_role(issuer, monkeypatch):

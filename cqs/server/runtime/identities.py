@@ -50,7 +50,9 @@ class AuthServices:
     """Verifies the tokens with which workloads assume roles."""
 
 
-async def load_identities(config: Config, backend: Backend, clock: Clock) -> AuthServices:
+async def load_identities(
+    config: Config, backend: Backend, clock: Clock, issuers: Issuers | None = None
+) -> AuthServices:
     """Loads the identities of the open store. An access key that can't be decrypted stops a start, but no takeover.
     Raises ConfigError, StoreUnavailable."""
     identities = await backend.open_identities()
@@ -66,7 +68,7 @@ async def load_identities(config: Config, backend: Backend, clock: Clock) -> Aut
     is_common = bool(config.security.master_key) or not backend.is_shared  # Or each server has made up its own.
     may_seal = backend.is_durable and is_common
     key_ring = services.accounts.key_ring if may_seal else KeyRing(identities)
-    return replace(services, key_ring=key_ring, issuers=Issuers(config.security.oidc_issuers, clock))
+    return replace(services, key_ring=key_ring, issuers=issuers or Issuers(config.security.oidc_issuers, clock))
 
 
 def build_configured_cipher(config: Config) -> Cipher | None:
