@@ -102,8 +102,9 @@ def test_postgres(release, following, tmp_path):
 
 
 @needs("pg_ctlcluster")
-def test_a_server_of_0_4_that_was_paused_meanwhile_serves_no_more(following, tmp_path, tmp_path_factory):
-    release = export("a26f77d3", tmp_path_factory.mktemp("0.4.0"))
+@pytest.mark.parametrize("commit", ["a26f77d3", "3229a9cf", ""], ids=["0.4.0", "0.10.0", "today"])
+def test_a_server_that_was_paused_meanwhile_serves_no_more(following, tmp_path, tmp_path_factory, commit):
+    release = export(commit, tmp_path_factory.mktemp("paused")) if commit else ROOT
     with run_postgres() as host:
         settings = create_settings(host)
         with Server(tmp_path, settings, release) as old:

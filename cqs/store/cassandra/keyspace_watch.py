@@ -1,13 +1,14 @@
-"""Notices that the keyspace of a running node was dropped, emptied or created anew.
+"""Notices that the keyspace of a running node was dropped, emptied or created anew, or has an unknown version.
 
 Cassandra accepts a node's prepared writes for any keyspace of the same name, where they belong to no queue. So the node
-reads the keyspace's secret once in each heartbeat's time.
+reads the keyspace's secret and version once in each heartbeat's time.
 
     the keyspace                 the node
     ────────────                 ────────
     is dropped                   finds no table: refuses calls until it reads its secret again
     gets new tables              finds no secret, or another one: refuses calls until it is restarted
     is restored, with the secret still refuses, since its queues and caches are newer than the backup
+    gets a higher version        (while the node is paused or cut off) refuses calls until it is upgraded
 
 A missing table alone is not final, since a Cassandra node that has just joined may not know the schema yet.
 """
@@ -18,9 +19,10 @@ from collections.abc import Callable
 import structlog
 
 from cqs.errors import StoreUnavailable
+from cqs.model.features import SHARED_VERSIONS
 from cqs.store.cassandra import schema
 from cqs.store.cassandra.options import Options
-from cqs.store.cassandra.statements import READ_META, whole
+from cqs.store.cassandra.statements import READ_TWO_META, whole
 from cqs.store.cassandra.store import CassandraStore
 from cqs.util.loops import DONE, Loop, Sleep
 
@@ -46,11 +48,14 @@ class KeyspaceWatch:
         return Loop("keyspace check", "A keyspace that was created anew is not noticed.", self.check, CHECK_S)
 
     async def check(self) -> Sleep | None:
-        """Reads the secret once. An outage changes nothing here, and the heartbeat reports it."""
+        """Reads the secret and the version once. An outage changes nothing here, and the heartbeat reports it."""
         try:
-            rows = whole(await self._store.session.read(READ_META, (schema.SECRET_NAME,)))
-            if rows and rows[0][0] == (await self._store.secret()).hex():
-                self._refuse("")
+            rows = whole(await self._store.session.read(READ_TWO_META, (schema.SECRET_NAME, schema.VERSION_NAME)))
+            found = {row[0]: row[1] for row in rows}
+            if found.get(schema.SECRET_NAME) == (await self._store.secret()).hex():
+                version = found.get(schema.VERSION_NAME)
+                is_known = version is None or version in map(str, SHARED_VERSIONS)
+                self._refuse("" if is_known else f"{self._place} has schema version {version} now. Upgrade this node.")
                 return None
         except StoreUnavailable as error:
             if _NO_TABLE.search(str(error)):

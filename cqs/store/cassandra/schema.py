@@ -31,7 +31,7 @@ TOPICS = "topics"
 SECRET_NAME = "secret"
 COPIES = 3
 """The usual replication factor. With three, one replica may be lost and the other two still form a quorum."""
-_VERSION_NAME = "schema_version"
+VERSION_NAME = "schema_version"
 _SECRET_BYTES = 32
 _COMMENT = re.compile(r"--[^\n]*")
 _TABLE_OF = re.compile(r"CREATE TABLE IF NOT EXISTS (\w+)")
@@ -119,7 +119,7 @@ async def apply(options: Options, replicas: dict[str, int]) -> Outcome:
         if not existing:  # IF NOT EXISTS also needs the right to create keyspaces.
             await _create_keyspace(link, options, wanted)
         await _update(link, options, table_statements())
-        for name, value in ((SECRET_NAME, os.urandom(_SECRET_BYTES).hex()), (_VERSION_NAME, str(VERSION))):
+        for name, value in ((SECRET_NAME, os.urandom(_SECRET_BYTES).hex()), (VERSION_NAME, str(VERSION))):
             await link.ask(qualified(_FIRST_META, options.keyspace), (name, value))
         return Outcome.CREATED
     finally:
@@ -224,13 +224,13 @@ async def raise_version(session: Session, version: int) -> None:
     """Sets the keyspace's schema version, unless it is that high already. Raises StoreUnavailable, OutcomeUnknown."""
 
     async def read() -> int:
-        return int(whole(await session.read(READ_META, (_VERSION_NAME,)))[0][0])
+        return int(whole(await session.read(READ_META, (VERSION_NAME,)))[0][0])
 
     async def is_raised() -> bool:
         return await read() >= version
 
     if (found := await read()) < version:
-        write = Write(REPLACE_META, (str(version), _VERSION_NAME, str(found)))
+        write = Write(REPLACE_META, (str(version), VERSION_NAME, str(found)))
         if not ((await decide(session, [write], is_raised))[0] or await is_raised()):
             raise StoreUnavailable("Another node has just changed the version of the keyspace. Try again.")
 
@@ -247,7 +247,7 @@ async def _version(link: ClusterConnection, options: Options, graces: Mapping[st
     """Returns the schema version, or None if the keyspace or the table with the version does not exist."""
     if "meta" not in graces:
         return None
-    rows = whole(await link.ask(f'SELECT value FROM "{options.keyspace}".meta WHERE name = %s', (_VERSION_NAME,)))
+    rows = whole(await link.ask(f'SELECT value FROM "{options.keyspace}".meta WHERE name = %s', (VERSION_NAME,)))
     return str(rows[0][0]) if rows else None
 
 

@@ -227,6 +227,7 @@ TAKE_LEAD = _decide("INSERT INTO leaderships (name, holder) VALUES (?, ?) IF NOT
 RENEW_LEAD = _decide("UPDATE leaderships USING TTL ? SET holder = ? WHERE name = ? IF holder = ?")
 RESIGN_LEAD = _decide("DELETE FROM leaderships WHERE name = ? IF holder = ?")
 READ_META = _read("SELECT value FROM meta WHERE name = ?")
+READ_TWO_META = _read("SELECT name, value FROM meta WHERE name IN (?, ?)")
 FIRST_META = _decide("INSERT INTO meta (name, value) VALUES (?, ?) IF NOT EXISTS")
 REPLACE_META = _decide("UPDATE meta SET value = ? WHERE name = ? IF value = ?")
 DROP_META = _decide("DELETE FROM meta WHERE name = ? IF value = ?")

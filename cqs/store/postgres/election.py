@@ -20,6 +20,12 @@ A term also ends when the outcome of one of its writes is unknown, or when the d
 Memory may differ from the tables then. Worse, a commit that gave up waiting for the synchronous replica is visible on
 the primary alone, and a read would take it for durable. The next term begins with a commit that the replica has, and so
 it has all earlier ones.
+
+A paused server does not count as alive, so the schema's version may be raised meanwhile. It therefore reads the version
+before it begins a term or renews a lapsed lease, and after its heartbeat. One of the two then sees the other:
+
+    waking server      heartbeat ──► reads the version
+    raising server     raises the version ──► reads the heartbeats
 """
 
 import asyncio
@@ -165,6 +171,7 @@ class PostgresElection:
         return not (self.is_leaving or self.health.failure or is_yielding)
 
     async def _take(self) -> bool:
+        await schema.check_version(self._connection, self._database.schema)
         term, owner, lease_ms = Term(_generate_id(), self._commit_s_max), self._owner, self._choose_lease_ms()
         until = self._find_end(lease_ms)
         try:
@@ -216,6 +223,8 @@ class PostgresElection:
         self._leased_until = min(self._leased_until, until)  # A shorter lease may be stored without an answer.
         try:
             await self._send_heartbeat(term.token, lease_ms)
+            if not self._is_leased:
+                await schema.check_version(self._connection, self._database.schema)
         except Fenced:
             term.end("Another server has taken over.")
         except (StoreUnavailable, OutcomeUnknown) as error:

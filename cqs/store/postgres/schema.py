@@ -17,7 +17,7 @@ import os
 from importlib.resources import files
 
 from cqs.errors import OutcomeUnknown, StoreUnavailable
-from cqs.model.features import SHARED_VERSIONS
+from cqs.model.features import SHARED_VERSIONS, TRUSTS
 from cqs.store.postgres.connection import Connection
 from cqs.store.postgres.errors import Locked
 
@@ -37,6 +37,12 @@ _FIND_DENIED = """SELECT min(relname::text)
 _COUNT = """SELECT coalesce((to_jsonb(one) ->> 'migrations')::integer, 0) FROM "{}".schema_version one"""
 _SETTINGS = """SET LOCAL search_path = "{}", pg_temp; SET LOCAL default_table_access_method = heap;
     SET LOCAL statement_timeout = 0; SET LOCAL lock_timeout = '1s';"""
+_SHUT_OUT = """SET LOCAL lock_timeout = '300ms'; DO $$ BEGIN
+    IF NOT EXISTS (SELECT FROM pg_constraint WHERE conrelid = 'servers'::regclass AND conname = 'server_knows_{0}') THEN
+        ALTER TABLE servers ADD CONSTRAINT "server_knows_{0}" CHECK (strpos(definition, '"{0}"') > 0) NOT VALID;
+    END IF;
+    EXCEPTION WHEN insufficient_privilege OR lock_not_available THEN NULL; END $$;"""
+"""Refuses the heartbeats of servers that lack a feature. It is skipped during a dump, or without owning the table."""
 
 
 async def has_tables(connection: Connection, schema: str) -> bool:
@@ -49,15 +55,20 @@ async def has_tables(connection: Connection, schema: str) -> bool:
         if any_table:
             raise StoreUnavailable(f"{place} has {any_table} of another program: choose another postgres_schema.")
         return False
-    ((version,),) = await connection.query(f'SELECT max(version) FROM "{schema}".schema_version')
-    if version not in SHARED_VERSIONS:
-        raise StoreUnavailable(
-            f"{place} has version {version}, and this cqs-server reads {SHARED_VERSIONS[-1]}: use the version that "
-            "wrote it."
-        )
+    await check_version(connection, schema)
     if (denied := (await connection.query(_FIND_DENIED, schema))[0][0]) is not None:
         raise StoreUnavailable(f"{place}: this user may not read and write {denied}. Use the schema's owner.")
     return True
+
+
+async def check_version(connection: Connection, schema: str) -> None:
+    """Raises StoreUnavailable unless this server knows the schema's version."""
+    ((version,),) = await connection.query(f'SELECT max(version) FROM "{schema}".schema_version')
+    if version not in SHARED_VERSIONS:
+        raise StoreUnavailable(
+            f"The schema {schema} of PostgreSQL at {connection.host} has version {version}, and this cqs-server reads "
+            f"{SHARED_VERSIONS[-1]}: use the version that wrote it."
+        )
 
 
 async def prepare(connection: Connection, schema: str) -> str:
@@ -77,11 +88,12 @@ async def prepare(connection: Connection, schema: str) -> str:
 
 
 async def raise_version(connection: Connection, schema: str, version: int) -> None:
-    """Sets the schema's version, unless it is higher already. A server of 0.4 that was paused meanwhile would serve on
-    without reading the version, so it loses its heartbeat. Raises StoreUnavailable, OutcomeUnknown."""
+    """Sets the schema's version, unless it is higher already. A server of 0.10 or older that was paused meanwhile
+    would serve on without reading the version, so it loses its heartbeat. Raises StoreUnavailable, OutcomeUnknown."""
+    shut_out = _SHUT_OUT.format(TRUSTS.name) if version >= TRUSTS.format else ""
     await connection.run_script(f"""{_SETTINGS.format(schema)} SELECT require_durability();
         UPDATE schema_version SET version = greatest(version, {version:d});
-        DROP FUNCTION IF EXISTS heartbeat(bigint, text, text, bigint)""")
+        DROP FUNCTION IF EXISTS heartbeat(bigint, text, text, bigint); {shut_out}""")
 
 
 async def _create(connection: Connection, schema: str) -> None:

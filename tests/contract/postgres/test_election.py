@@ -54,6 +54,20 @@ async def test_of_servers_that_start_at_once_on_an_empty_database_one_is_active(
     assert [not one.refusal for one in servers] == won
 
 
+async def test_a_server_that_has_missed_a_raised_version_neither_resumes_nor_begins_a_term(home, hold):
+    first, second = await home.join(), await home.join()
+    assert await first.try_win()
+    assert not await second.try_win()
+    home.ask("UPDATE schema_version SET version = %s", SHARED_VERSIONS[-1] + 1)
+    home.election_clock.advance_ms(TAKEOVER_MS)
+
+    assert not await second.try_win()
+    hold(first)
+    await until(lambda: first.term.reason)
+
+    assert "use the version" in first.term.reason and "use the version" in second.refusal
+
+
 async def test_a_standby_takes_over_only_after_the_lease_has_lapsed(home):
     first, second = await home.join(), await home.join()
     assert await first.try_win()

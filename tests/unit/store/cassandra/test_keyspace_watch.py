@@ -9,9 +9,10 @@ from cqs.store.cassandra import keyspace_watch
 from cqs.store.cassandra.options import Options
 
 
-async def test_a_node_refuses_calls_while_its_keyspace_is_missing_or_another(monkeypatch):
+async def test_a_node_refuses_calls_while_its_keyspace_is_missing_newer_or_another(monkeypatch):
     monkeypatch.setattr(keyspace_watch, "whole", list)
-    read = AsyncMock(side_effect=[StoreUnavailable("unconfigured table meta"), [("01",)], [("02",)]])
+    found = [[("secret", secret), ("schema_version", one)] for secret, one in (("01", "1"), ("01", "999"), ("02", "1"))]
+    read = AsyncMock(side_effect=[StoreUnavailable("unconfigured table meta"), *found])
     store = SimpleNamespace(session=SimpleNamespace(read=read), secret=AsyncMock(return_value=b"\1"))
     watch = keyspace_watch.KeyspaceWatch(store, Options(hosts=("127.0.0.1",)))
     membership = build_standalone().membership
@@ -23,6 +24,9 @@ async def test_a_node_refuses_calls_while_its_keyspace_is_missing_or_another(mon
         membership.check()
     await watch.check()
     membership.check()
+    await watch.check()
+    with pytest.raises(Deposed, match="version 999 now"):
+        membership.check()
     await watch.check()
     with pytest.raises(Deposed, match="created anew"):
         membership.check()
