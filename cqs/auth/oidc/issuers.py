@@ -24,6 +24,7 @@ from cqs.model.trusts import KUBERNETES
 from cqs.util.clock import Clock
 from cqs.util.failures import report_failure, report_success
 from cqs.util.loops import Loop
+from cqs.util.plural import counted
 
 if TYPE_CHECKING:
     from cqs.auth.oidc.jose import Key, Token
@@ -135,9 +136,9 @@ class Issuers:
         await issuer.check_signature(token)
         now_ms = self._clock.now_ms()
         if (late_ms := now_ms - token.claims.expires_ms) >= LEEWAY_MS:
-            raise TokenExpired(f"The token expired {late_ms // 1_000:,} seconds ago.")
+            raise TokenExpired(f"The token expired {counted(late_ms // 1_000, 'second')} ago.")
         if (early_ms := token.begins_ms - now_ms) > LEEWAY_MS:
-            raise BadToken(f"The token becomes valid only in {early_ms // 1_000:,} seconds. Check the clocks.")
+            raise BadToken(f"The token becomes valid only in {counted(early_ms // 1_000, 'second')}. Check the clocks.")
         return replace(token.claims, alias=KUBERNETES) if issuer is self._cluster else token.claims
 
     async def find(self, name: str) -> Issuer:
