@@ -9,6 +9,7 @@ from cqs.model.message_filter import Filter
 from cqs.util.moment import EXAMPLES, parse_moment_ms
 
 from ..context import RequestContext
+from .problems import Problems
 from .tenant import UNGROUPED
 
 FIELDS = ("text", "id", "group", "tenant", "attribute", "json", "from", "since", "until")
@@ -21,12 +22,13 @@ def read_filter(context: RequestContext) -> Filter:
 
 def parse_filter(fields: Mapping[str, str], now_ms: int) -> Filter:
     """Returns the filter of these FIELDS. An empty field matches any message, and UNGROUPED those without a group.
-    Raises InvalidParameterValue if the times are in the wrong order."""
+    Spaces around a value are dropped. Raises BadInput for a field that is filled in but sets no condition, and for
+    times in the wrong order."""
     given = {name: fields.get(name, "").strip() for name in FIELDS}
     attribute, has_value, value = given["attribute"].partition("=")
     path, has_json_value, json_value = given["json"].partition("=")
     wanted = Filter(
-        search=fields.get("text") or None,
+        search=given["text"] or None,
         message_id=normalize_id(given["id"]) or None,
         group=_read_name(given["group"]),
         tenant=_read_name(given["tenant"]),
@@ -38,7 +40,18 @@ def parse_filter(fields: Mapping[str, str], now_ms: int) -> Filter:
         since_ms=_read_moment(given["since"], now_ms),
         until_ms=_read_moment(given["until"], now_ms),
     )
-    wanted.check_times()
+    with Problems() as problems:
+        name, time = "a name before the =", f"a time such as {EXAMPLES}"
+        for field, value, needed in (
+            ("json", wanted.json_path, name),
+            ("attribute", wanted.attribute, name),
+            ("since", wanted.since_ms, time),
+            ("until", wanted.until_ms, time),
+        ):
+            if given[field] and value is None:
+                problems.add(field, f"The field {field} needs {needed}.")
+        with problems.check("until"):
+            wanted.check_times()
     return wanted
 
 
@@ -59,24 +72,6 @@ def _read_name(text: str) -> str | None:
 
 def is_filtering(context: RequestContext) -> bool:
     return read_filter(context) != Filter()
-
-
-def describe_unused(context: RequestContext) -> list[str]:
-    """Returns a sentence for each field of the URL that is filled in, but sets no condition."""
-    unused = list_unused({name: context.query(name) for name in FIELDS}, read_filter(context))
-    return [f"The filter {field} has no effect: it needs {needed}." for field, needed in unused]
-
-
-def list_unused(fields: Mapping[str, str], wanted: Filter) -> list[tuple[str, str]]:
-    """Returns each field that is filled in but sets no condition of `wanted`, and what it needs."""
-    name, time = "a name before the =", f"a time such as {EXAMPLES}"
-    needs = (
-        ("attribute", wanted.attribute, name),
-        ("json", wanted.json_path, name),
-        ("since", wanted.since_ms, time),
-        ("until", wanted.until_ms, time),
-    )
-    return [(field, needed) for field, value, needed in needs if value is None and fields.get(field, "").strip()]
 
 
 def _read_moment(text: str, now_ms: int) -> int | None:

@@ -1,16 +1,13 @@
 """Reads the periods and the ranges of time in the forms about a topic's history. Functions raise BadInput."""
 
-from collections.abc import Mapping
-
 from cqs.model.history import DAY_MS, RETENTION_DAYS_MAX
 from cqs.model.limits import MOVE_RATE_MAX
-from cqs.model.message_filter import Filter
 from cqs.service.history.rules import TAG_MS_MIN, Span
 from cqs.util.duration import parse_duration_ms
 
-from .filter import list_unused, parse_filter
+from .filter import parse_filter
 from .parse import BadInput, Form
-from .problems import Problems, blame
+from .problems import Problems
 
 SEARCH_FIELDS = ("text", "id", "group", "attribute", "json", "since", "until")
 _UNITS = (("d", DAY_MS), ("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1))
@@ -43,20 +40,11 @@ def write_period(period_ms: int) -> str:
     return next(f"{period_ms // size}{unit}" for unit, size in _UNITS if period_ms % size == 0)
 
 
-def read_search(fields: Mapping[str, str], now_ms: int) -> Filter:
-    """Returns the filter of the SEARCH_FIELDS. It refuses a field that is filled in but sets no condition."""
-    with blame("until"):
-        wanted = parse_filter(fields, now_ms)
-    if unused := list_unused(fields, wanted):
-        raise BadInput.of_fields({field: f"The field {field} needs {needed}." for field, needed in unused})
-    return wanted
-
-
 def read_span(form: Form, now_ms: int) -> Span:
     """Reads the fields `since`, `until` and `rate` of a replay."""
     with Problems() as problems:
         with problems.check("since"):
-            wanted = read_search({name: form.word(name) for name in ("since", "until")}, now_ms)
+            wanted = parse_filter({name: form.word(name) for name in ("since", "until")}, now_ms)
             if wanted.since_ms is None:
                 raise BadInput("Enter the time from which to replay.")
             if wanted.since_ms > now_ms:

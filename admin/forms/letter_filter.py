@@ -13,7 +13,7 @@ from cqs.model.letter_kind import Kind
 from cqs.model.message_filter import Filter
 from cqs.util.moment import write_moment
 
-from .filter import list_unused, parse_filter
+from .filter import parse_filter
 from .parse import BadInput
 
 _MAY_BE_EMPTY = ("from", "error")
@@ -65,10 +65,8 @@ def read_letter_filter(read: Callable[[str], str], now_ms: int) -> LetterFilter:
         raise BadInput("without: it must be from, error or from,error, and the fields that it names must be empty.")
     shared = {name: read(name) for name in _SHARED}
     wanted = LetterFilter(**asdict(parse_filter(shared, now_ms)))
-    for field, needed in list_unused(shared, wanted):
-        raise BadInput(f"{field}: it needs {needed}.")
     source, shape, error = ("" if name in empty else read(name) or None for name in ("from", "shape", "error"))
-    return replace(wanted, source=source, shape=shape, error=error)
+    return replace(wanted, source=source and (source.strip() or None), shape=shape, error=error)
 
 
 def _write(values: dict[str, str | None]) -> dict[str, str]:

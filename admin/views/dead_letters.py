@@ -19,6 +19,7 @@ from cqs.service.peek import Peeked, browse
 from ..context import RequestContext
 from ..forms.filter import read_wanted_id
 from ..forms.letter_filter import LetterFilter, read_letter_filter
+from ..forms.parse import BadInput
 from ..queries.dead_letters import Group, explain, grouped
 from ..queries.home import read_home_status
 from ..queries.moves import find_running, refresh_tasks
@@ -26,7 +27,7 @@ from ..queries.queue_list import QueueListOptions, find
 from ..queries.topics import list_dead_letter_sources, list_dead_letter_topics
 from ..render.paging import paged
 from ..snippets import ELLIPSIS, Snippets, labelled_snippets, queue_url
-from .messages import lead_to_history, read_cursor
+from .messages import lead_to_history, read_cursor, refuse_filter
 from .new_queue import NAMES_MAX
 from .queues import build_rows
 
@@ -89,7 +90,12 @@ async def show(context: RequestContext) -> web.StreamResponse:
             subscriptions=subscriptions,
             is_dead_letter_queue=is_dead_letter_queue(engine, queue),
         )
-    wanted = read_letter_filter(context.query, context.now_ms)
+    is_archive = any(one.flow and one.flow.archive == queue.name for one in sources)
+    frame = {"queue": queue, "tab": "dead", "sources": sources, "is_archive": is_archive}
+    try:
+        wanted = read_letter_filter(context.query, context.now_ms)
+    except BadInput as error:
+        return refuse_filter(context, "dead_letters.html", error, **frame)
     scanned, after = await context.console.result_cache.get(
         ("letters", queue.storage_id, read_cursor(context), context.query("since"), context.query("until")),
         lambda: _scan(context, queue, wanted),
@@ -102,13 +108,11 @@ async def show(context: RequestContext) -> web.StreamResponse:
     letters, pages = paged(chosen, context.number("page", 1, 1, SCANNED_MAX), SHOWN_MAX)
     return context.page(
         "dead_letters.html",
-        queue=queue,
+        status=200,
+        **frame,
         where=await read_home_status(context, queue),
-        tab="dead",
         is_filtering=wanted.is_filtering,
-        sources=sources,
         subscriptions=subscriptions,
-        is_archive=any(one.flow and one.flow.archive == queue.name for one in sources),
         groups=_groups(scanned, wanted),
         has_jobs=any(one.kind.task for one in scanned),
         letters=letters,

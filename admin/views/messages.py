@@ -10,6 +10,7 @@ continues after the last message shown, so a message that returns to the front m
 """
 
 import asyncio
+from dataclasses import replace
 
 import msgspec
 from aiohttp import web
@@ -23,9 +24,11 @@ from cqs.service.by_id import Change
 from cqs.service.peek import Peeked, peek
 
 from ..context import RequestContext
-from ..forms.filter import FIELDS, describe_unused, is_filtering, read_filter, read_wanted_id
+from ..forms.filter import FIELDS, is_filtering, read_filter, read_wanted_id
+from ..forms.parse import BadInput
 from ..queries.home import read_home_status
 from ..queries.moves import find_running
+from ..render.refusal import Refusal
 from ..responses import redirect
 from ..snippets import ELLIPSIS, Params, Snippets, labelled_snippets, queue_url
 
@@ -51,7 +54,11 @@ class Step(msgspec.Struct, frozen=True, kw_only=True):
 async def show(context: RequestContext) -> web.StreamResponse:
     """Shows the list of messages, or only the next step's rows if the page's script asks for them."""
     queue = context.queue("PeekMessages")
-    state = read_state(context)
+    state, asked = read_state(context), {name: context.query(name).strip() for name in FIELDS}
+    try:
+        read_filter(context)
+    except BadInput as error:
+        return refuse_filter(context, "messages.html", error, queue=queue, tab="messages", state=state)
     key = (queue.storage_id, state, context.request.query_string)
     step = await context.console.result_cache.get(
         key,
@@ -78,14 +85,21 @@ async def show(context: RequestContext) -> web.StreamResponse:
         tab="messages",
         states=STATES,
         counts=None if is_rows else await _counts(context, queue),
-        asked={name: context.query(name) for name in FIELDS},
+        asked=asked,
         is_filtering=is_filtering(context),
         wanted_id=read_wanted_id(context),
-        unused=describe_unused(context),
-        chips=[
-            (f"{name}: {context.query(name)}", context.here(**_without(name))) for name in FIELDS if context.query(name)
-        ],
+        chips=[(f"{name}: {text}", context.here(**_without(name))) for name, text in asked.items() if text],
         snippets=_snippets(context, queue, state),
+    )
+
+
+def refuse_filter(context: RequestContext, template: str, error: BadInput, **values: object) -> web.StreamResponse:
+    """Shows a list's page without the list, and each problem of its filter beside its field. `values` are those that
+    the template needs outside its block `live`."""
+    asked = {name: context.query(name) for name in (*FIELDS, "shape", "error", "without")}
+    refused = replace(context, refusal=Refusal(error.problems))
+    return refused.page(
+        "refused_filter.html", status=200, list_template=template, asked=asked, error=str(error), **values
     )
 
 
@@ -102,7 +116,7 @@ def _snippets(context: RequestContext, queue: Queue, state: State) -> Snippets:
     url = queue_url(context, queue)
     chosen = {"QueueUrl": url, "MessageIds": [ELLIPSIS]}
     look: dict[str, object] = {"QueueUrl": url, "State": state.value}
-    if text := context.query("text"):
+    if text := context.query("text").strip():
         look["ContainsText"] = text
     acts: list[tuple[str, str, Params]] = [("Look for it as text" if "=" in text else "Look", "PeekMessages", look)]
     if state is State.READY:

@@ -19,8 +19,8 @@ from cqs.util.moment import write_moment
 
 from ..context import RequestContext
 from ..exports import attachment
-from ..forms.filter import read_wanted_id
-from ..forms.history import SEARCH_FIELDS, read_search, read_span, write_period
+from ..forms.filter import parse_filter, read_wanted_id
+from ..forms.history import SEARCH_FIELDS, read_span, write_period
 from ..forms.parse import BadInput, Form
 from ..forms.problems import blame
 from ..queries.topics import READING, build_caller, build_recovery, find_subscriber, find_topic
@@ -39,7 +39,7 @@ async def search(context: RequestContext) -> web.StreamResponse:
     asked, clock = {name: context.query(name) for name in SEARCH_FIELDS}, context.console.engine.clock
     values = {"topic": topic, "asked": asked, "wanted_id": read_wanted_id(context), "is_still": True}
     try:
-        wanted = read_search(asked, context.now_ms)
+        wanted = parse_filter(asked, context.now_ms)
     except BadInput as error:
         return _refuse(context, "topic_history.html", error, **values)
     page, until_s = HistoryPage([], 0, read_cursor(context)), clock.monotonic_s() + SEARCH_S_MAX

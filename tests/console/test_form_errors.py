@@ -157,6 +157,34 @@ async def test_a_search_for_an_impossible_tenant_stays_on_its_page(desk, search)
     page = await desk.get(f"{JOBS}/{search}")
 
     assert (page.status, list(read_problems(page))) == (200, ["prefix"])
+    assert "Set limits for" not in page.words
+
+
+@pytest.fixture
+async def letter(desk):
+    """The queue `dead`, a dead-letter queue that holds the message "needle"."""
+    dead = await desk.bench.create("dead")
+    await desk.bench.create("source", redrive=Redrive(dead.arn, 1))
+    await desk.bench.send(dead, "needle")
+
+
+@pytest.mark.parametrize("tab", ["messages", "dead-letters"])
+async def test_a_filter_that_can_not_be_read_is_marked_and_lists_nothing(desk, letter, tab):
+    for query, fields in {
+        "since=7pm": ["since"],
+        "attribute==web&until=x": ["attribute", "until"],
+        "since=1m&until=2m": ["until"],
+        **({"json==7": ["json"]} if tab == "messages" else {}),
+    }.items():
+        page = await desk.get(f"/q/{ACCOUNT}/dead/{tab}?{query}")
+
+        assert (page.status, list(read_problems(page))) == (200, fields)
+        assert f'value="{query.rpartition("&")[2].partition("=")[2]}"' in page.text and "needle" not in page.words
+
+
+@pytest.mark.parametrize("tab", ["messages", "messages.csv", "dead-letters", "dead-letters.csv"])
+async def test_spaces_around_a_search_are_dropped(desk, letter, tab):
+    assert "needle" in (await desk.get(f"/q/{ACCOUNT}/dead/{tab}?text=+needl+")).text
 
 
 @pytest.mark.parametrize(

@@ -138,13 +138,6 @@ async def test_messages_without_a_group_are_found_and_counted_for_the_download(d
         assert await bodies(desk, "orders") == ["one", "two"]
 
 
-@pytest.mark.parametrize("field", ["since=yesterday", "until=x", "attribute==web", "json==7"])
-async def test_a_condition_that_can_not_be_read_is_pointed_out(desk, field):
-    await desk.bench.create("orders")
-
-    assert f"{field.partition('=')[0]} has no effect" in (await desk.get(f"{ORDERS}/messages?{field}")).words
-
-
 async def test_only_the_dead_letters_of_a_subscription_are_counted(desk):
     _, dead = await one_pair(desk.bench, "of a queue")
     attributes = {"RawMessageDelivery": "true", "RedrivePolicy": json.dumps({"deadLetterTargetArn": dead.arn})}

@@ -169,7 +169,7 @@ async def test_a_range_of_an_archive_is_listed_counted_and_replayed(desk):
 
 
 @pytest.mark.parametrize(
-    ("fields", "told"), [({"since": "noon"}, "since: it needs a time"), ({"since": "1m", "until": "2m"}, "is after")]
+    ("fields", "told"), [({"since": "noon"}, "since needs a time"), ({"since": "1m", "until": "2m"}, "is after")]
 )
 async def test_times_that_select_nothing_sensible_move_nothing(desk, fields, told):
     billing, _ = await make_archived(desk.bench)
