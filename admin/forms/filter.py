@@ -42,13 +42,13 @@ def parse_filter(fields: Mapping[str, str], now_ms: int) -> Filter:
     )
     with Problems() as problems:
         name, time = "a name before the =", f"a time such as {EXAMPLES}"
-        for field, value, needed in (
+        for field, condition, needed in (
             ("json", wanted.json_path, name),
             ("attribute", wanted.attribute, name),
             ("since", wanted.since_ms, time),
             ("until", wanted.until_ms, time),
         ):
-            if given[field] and value is None:
+            if given[field] and condition is None:
                 problems.add(field, f"The field {field} needs {needed}.")
         with problems.check("until"):
             wanted.check_times()
