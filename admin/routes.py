@@ -148,7 +148,7 @@ ROUTES: tuple[Page | Action, ...] = (
         _QUEUE + "/settings", change_settings.act, "SetQueueAttributes", settings.retry, bytes_max=SETTINGS_BYTES_MAX
     ),
     Page(_QUEUE + "/policy", policy.show),
-    Page(_QUEUE + "/policy/try", policy.check_access),
+    Action(_QUEUE + "/policy/try", policy.check_access, "TestPolicy", permission=VIEW, is_logged=False),
     Action(_QUEUE + "/policy/check", policy.check, "CheckPolicy", permission=VIEW, is_logged=False),
     Action(_QUEUE + "/policy", change_policy.save, "SetQueuePolicy", policy.retry, "SetQueueAttributes"),
     Action(_QUEUE + "/policy/add", change_policy.add, "AddPermission", policy.retry),

@@ -11,8 +11,8 @@ import msgspec
 
 from cqs.errors import IdentityError
 from cqs.model.identity import ACCOUNT_ID, USER_NAME, Mode, Role, User
-from cqs.model.queue import Queue
-from cqs.service.access_check import explain_access, read_engine
+from cqs.model.queue import Queue, QueueName
+from cqs.service.access_check import describe_open_conditions, explain_access, read_engine
 from cqs.shapes.identities import CheckAccessRequest
 from cqs.util.net import parse_address
 
@@ -31,8 +31,8 @@ class Verdict(msgspec.Struct, frozen=True):
 async def judge_call(
     context: RequestContext, queue: Queue, who: str, action: str, source_ip: str, *, is_secure: bool
 ) -> Verdict:
-    """Returns whether `who` may perform the action on the queue. `who` is an account, account/user, or a user of the
-    queue's account. Raises BadInput, StoreUnavailable."""
+    """Returns whether `who` may perform the action on the queue, with the policy that `queue` has, saved or not. `who`
+    is an account, account/user, or a user of the queue's account. Raises BadInput, StoreUnavailable."""
     console, viewer = context.console, context.viewer
     account, _, name = who.partition("/") if "/" in who or ACCOUNT_ID.fullmatch(who) else (queue.account, "", who)
     with Problems() as problems:
@@ -47,15 +47,23 @@ async def judge_call(
     question = CheckAccessRequest(
         user_name=name, action=action, resource=queue.arn, source_ip=source_ip, secure_transport=is_secure
     )
-    resources = read_engine(console.engine, Mode(console.about.mode))
+
+    async def find_queue(_: QueueName) -> Queue:
+        return queue
+
+    resources = read_engine(console.engine, Mode(console.about.mode))._replace(find_queue=find_queue)
     try:
         answer = await explain_access(resources, user, question, console.about.home, context.now_ms)
     except IdentityError as error:
         return Verdict("danger", str(error))
-    if is_known:
-        return Verdict("good", f"Yes. {answer.reason}") if answer.allowed else Verdict("danger", f"No. {answer.reason}")
+    left_open = describe_open_conditions(source_ip, queue.settings.policy, user.policy)
     if not answer.allowed:
-        return Verdict("danger", f"No, for an operator without a policy of its own. {answer.reason}")
+        whom = "" if is_known else ", for an operator without a policy of its own"
+        return Verdict("danger", f"No{whom}. {answer.reason}{left_open and f' {left_open}.'}")
+    if left_open:
+        return Verdict("flight", f"That depends on the call. {answer.reason if is_known else f'{left_open}.'}")
+    if is_known:
+        return Verdict("good", f"Yes. {answer.reason}")
     rest = f"Only an administrator of {account} can test the user." if name else "Enter a user for a full answer."
     return Verdict(
         "flight",

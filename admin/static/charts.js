@@ -13,11 +13,13 @@
   };
   const faint = colour => colour.replace(/^rgb\(([^)]*)\)$/, (_, inner) => `rgb(${inner.replaceAll(",", " ")} / .12)`);
 
+  // Times are in UTC, as everywhere in the console, and are written as a filter reads them.
   const moments = (drawn, ticks) => {
-    const span = drawn.scales.x.max - drawn.scales.x.min, two = { hour: "2-digit", minute: "2-digit", hour12: false };
+    const span = drawn.scales.x.max - drawn.scales.x.min, two = { hour: "2-digit", minute: "2-digit", hourCycle: "h23" };
     const shape = span > 90000 ? { month: "short", day: "numeric" } : span < 330 ? { ...two, second: "2-digit" } : two;
-    return ticks.map(tick => new Date(tick * 1000).toLocaleString([], shape));
+    return ticks.map((tick, at) => new Date(tick * 1000).toLocaleString("en", { ...shape, timeZone: "UTC" }) + (at ? "" : " UTC"));
   };
+  const moment = seconds => seconds == null ? "" : `${new Date(seconds * 1000).toISOString().slice(0, 19).replace("T", " ")} UTC`;
 
   const legend = (figure, chart, place) => {
     const caption = figure.querySelector("figcaption");
@@ -43,13 +45,14 @@
     return {
       width: plot.clientWidth, height: plot.clientHeight, padding: [6, 16, 0, 0],
       legend: { show: false }, cursor: { y: false, points: { size: 6 }, sync: { key: "page" } },
+      tzDate: seconds => uPlot.tzDate(new Date(seconds * 1000), "UTC"),
       scales: { x: { time: true }, y: { range: (_, low, high) => [0, Math.max(high * 1.1, 1)] } },
       axes: [{ ...axis, size: 26, space: 70, grid: { show: false }, values: moments }, { ...axis, size: 46, space: 34, values: (_, ticks) => ticks.map(number) }],
       series: [{}, ...chart.series.map((series, index) => {
         const colour = probe(figure, `series-${series.colour ?? index}`);
         return { label: series.label, stroke: colour, width: 1.6, fill: index === 0 ? faint(colour) : undefined, points: { show: true, size: 4, filter: lone }, spanGaps: series.spans === true };
       })],
-      hooks: { setCursor: [drawn => legend(figure, figure.chart, drawn.cursor.idx)] },
+      hooks: { setCursor: [drawn => legend(figure, figure.chart, drawn.cursor.idx), drawn => { plot.title = moment(drawn.data[0][drawn.cursor.idx]); }] },
     };
   };
 

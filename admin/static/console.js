@@ -196,6 +196,11 @@
     const wanted = event.target.dataset.typed;
     if (wanted !== undefined) all("[data-needs-typed]", event.target.form).forEach(button => { button.disabled = event.target.value !== wanted; });
   });
+  // An answer goes when its question changes.
+  document.addEventListener("input", event => {
+    const answer = event.target.closest("[data-outdates]")?.dataset.outdates;
+    if (answer) one(answer).replaceChildren();
+  });
   const open = () => {
     all("input[data-typed]").forEach(input => input.dispatchEvent(new Event("input", { bubbles: true })));
     select();

@@ -1,4 +1,4 @@
-// Saved views and message templates, in the browser's local storage.
+// Saved views, message templates and unsent forms, in the browser's storage.
 "use strict";
 (() => {
   const { recall, remember, say } = window.cqs;
@@ -35,18 +35,22 @@
     if (button) addRow(document.querySelector(button.dataset.addRow)).querySelector("input").focus();
   });
   const fields = () => [...new FormData(form)].filter(([name]) => name !== "csrf" && name !== "back");
-  const fill = kept => {
-    const names = kept.filter(([name]) => name === "attribute_name").length, list = form.querySelector("#attributes");
-    while (list.children.length < names) addRow(list);
-    form.reset();
+  const fill = (one, kept) => {
+    const names = kept.filter(([name]) => name === "attribute_name").length, list = one.querySelector("#attributes");
+    while (list && list.children.length < names) addRow(list);
+    one.reset();
     const seen = {};
-    kept.forEach(([name, value]) => { const place = seen[name] = (seen[name] ?? -1) + 1, field = form.querySelectorAll(`[name="${CSS.escape(name)}"]`)[place]; if (field && field.type !== "hidden") field.value = value; });
+    kept.forEach(([name, value, checked]) => {
+      const place = seen[name] = (seen[name] ?? -1) + 1, field = one.querySelectorAll(`[name="${CSS.escape(name)}"]`)[place];
+      if (field?.type === "checkbox") field.checked = checked && field.value === value;
+      else if (field && (field.type !== "hidden" || name === "shown")) field.value = value;
+    });
   };
   const showShelf = () => {
     const kept = read("templates").filter(one => typeof one?.name === "string" && Array.isArray(one.fields));
     shelf.querySelector("ul").replaceChildren(...kept.map(one => {
       const item = document.createElement("li"), use = document.createElement("button"), away = document.createElement("button");
-      use.type = away.type = "button"; use.className = "quiet small"; use.textContent = one.name; use.addEventListener("click", () => fill(one.fields));
+      use.type = away.type = "button"; use.className = "quiet small"; use.textContent = one.name; use.addEventListener("click", () => fill(form, one.fields));
       away.className = "quiet small"; away.textContent = "×"; away.ariaLabel = `Forget ${one.name}`;
       away.addEventListener("click", () => { write("templates", read("templates").filter(other => other.name !== one.name)); showShelf(); });
       item.append(use, away);
@@ -61,5 +65,24 @@
       showShelf(); say("Template saved");
     });
   }
+
+  // A refused form comes back on a new page, which knows nothing of what was typed into the other forms. That waits in
+  // the tab's storage until the next page. Passwords do not; `shown` does, since it says what an edit was based on.
+  const UNSENT = "cqs.unsent", written = new Set(), forms = () => [...document.querySelectorAll("main form[method=post]")];
+  const inputs = one => [...one.querySelectorAll("input[name], textarea[name], select[name]")].filter(field => field.name === "shown" || !["hidden", "password"].includes(field.type));
+  const keyOf = one => `${one.getAttribute("action")} ${inputs(one)[0]?.name}`;
+  const isWritten = one => written.has(keyOf(one)) || inputs(one).some(field => field.matches("input, textarea") && field.value !== field.defaultValue);
+  document.addEventListener("submit", ({ target }) => {
+    if (target.method !== "post") return;
+    const others = forms().filter(one => one !== target && isWritten(one)).map(one => [keyOf(one), inputs(one).map(field => [field.name, field.value, field.checked])]);
+    try { sessionStorage.setItem(UNSENT, JSON.stringify([[keyOf(target), []], ...others])); } catch { /* full, or private mode */ }
+  });
+  let unsent = new Map();
+  try { unsent = new Map(JSON.parse(sessionStorage.getItem(UNSENT))); sessionStorage.removeItem(UNSENT); } catch { /* private mode */ }
+  if (document.querySelector("main .note.danger[role=alert]")) forms().filter(one => unsent.has(keyOf(one))).forEach(one => {
+    const kept = unsent.get(keyOf(one));
+    written.add(keyOf(one));
+    if (kept.length) fill(one, kept);
+  });
   window.cqs.read = read; window.cqs.write = write;
 })();

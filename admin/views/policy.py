@@ -1,6 +1,7 @@
 """The access policy page: the policy as text and as statements, a builder, and a tester."""
 
 import json
+from collections.abc import Callable
 from dataclasses import replace
 
 import msgspec
@@ -12,9 +13,10 @@ from cqs.model.action_table import SQS
 from cqs.model.queue import Queue
 from cqs.service.permissions import GRANTABLE
 
-from ..context import RequestContext
+from ..context import QUERY_LENGTH_MAX, RequestContext
 from ..forms.edits import keep_shown, write_shown
 from ..forms.parse import BadInput, Form
+from ..forms.problems import explain
 from ..queries.access import Verdict, judge_call
 from ..render.refusal import Refusal
 from ..snippets import ELLIPSIS, labelled_snippets, queue_url
@@ -55,11 +57,24 @@ async def check(context: RequestContext, form: Form) -> web.StreamResponse:
     return context.page("policy_check.html", problem="", count=count)
 
 
-async def check_access(context: RequestContext) -> web.StreamResponse:
-    """Shows whether the caller in the URL may perform the action."""
-    queue = context.queue("GetQueueAttributes")
-    context, verdict = await _judge(context, queue)
-    return context.page("policy_answer.html", verdict=verdict, asked=_asked(context), actions=sorted(_PERMISSIONS))
+async def check_access(context: RequestContext, form: Form) -> web.StreamResponse:
+    """Shows whether the form's caller may perform the action, under the policy as it is typed."""
+    queue, asked = context.queue("GetQueueAttributes"), _read_question(form.text)
+    saved = write_policy(queue.settings.policy)
+    text = form.word("policy", saved)
+    verdict: Verdict | None
+    try:
+        if text != saved:
+            if text:
+                parser.read(text)
+            queue = msgspec.structs.replace(queue, settings=msgspec.structs.replace(queue.settings, policy=text))
+    except (InvalidAttributeValue, OverLimit) as error:
+        verdict = Verdict("danger", f"Nothing was tested, because the policy is not valid. {explain(error)}")
+    else:
+        context, verdict = await _judge(context, queue, asked)
+    return context.page(
+        "policy_answer.html", verdict=verdict, is_unsaved=text != saved, asked=asked, actions=sorted(_PERMISSIONS)
+    )
 
 
 async def _page(
@@ -68,7 +83,8 @@ async def _page(
     url = queue_url(context, queue)
     policy = queue.settings.policy
     text = write_policy(policy)
-    context, verdict = await _judge(context, queue) if context.query("caller") else (context, None)
+    asked = _read_question(context.query)
+    context, verdict = await _judge(context, queue, asked) if context.query("caller") else (context, None)
     return context.page(
         "policy.html",
         status=status,
@@ -81,7 +97,7 @@ async def _page(
         built=form,
         grantable=[*USED_MOST, *sorted(GRANTABLE - set(USED_MOST))],
         actions=sorted(_PERMISSIONS),
-        asked=_asked(context),
+        asked=asked,
         verdict=verdict,
         snippets=labelled_snippets(
             context,
@@ -92,14 +108,13 @@ async def _page(
     )
 
 
-def _asked(context: RequestContext) -> dict[str, str]:
-    return {name: context.query(name).strip() for name in ("caller", "action", "ip", "tls")}
+def _read_question(read: Callable[[str], str]) -> dict[str, str]:
+    return {name: read(name)[:QUERY_LENGTH_MAX].strip() for name in ("caller", "action", "ip", "tls")}
 
 
-async def _judge(context: RequestContext, queue: Queue) -> tuple[RequestContext, Verdict | None]:
-    """Returns the context and the answer to the URL's question. A wrong question has no answer, and its context marks
-    the wrong fields."""
-    asked = _asked(context)
+async def _judge(context: RequestContext, queue: Queue, asked: dict[str, str]) -> tuple[RequestContext, Verdict | None]:
+    """Returns the context and the answer to the question. A wrong question has no answer, and its context marks the
+    wrong fields."""
     action = asked["action"] or "SendMessage"
     try:
         verdict = await judge_call(context, queue, asked["caller"], action, asked["ip"], is_secure=asked["tls"] == "1")

@@ -20,7 +20,10 @@ _TYPED = "typed"
 
 async def confirm_retention(context: RequestContext, form: Form, queue: Queue, planned: Queue) -> web.Response | None:
     """Returns a page that warns of the messages which expire when the queue becomes `planned`, and posts the same form
-    again. Returns None if no message would, or the user has confirmed it. Raises StoreUnavailable."""
+    again. Returns None if no message would, or the user has confirmed it. Raises BadInput if the user has cancelled,
+    so that the first form comes back as it was entered, and StoreUnavailable."""
+    if form.has("cancel"):
+        raise BadInput("You cancelled, so nothing was changed.")
     engine, retention_ms = context.console.engine, planned.settings.retention_ms
     if retention_ms >= queue.settings.retention_ms or form.word(_TYPED) == queue.name:
         return None

@@ -1,13 +1,15 @@
 """The form for sending one message, or one per line; empty, or with a message to edit and send again."""
 
 import shlex
+from contextlib import suppress
 
 import msgspec
 from aiohttp import web
 
-from cqs.errors import CqsError, ResourceNotFound
+from cqs.errors import AccessDenied, CqsError, QueueDoesNotExist, ResourceNotFound
 from cqs.model import limits
 from cqs.model.dead_letter_reason import is_added
+from cqs.model.pool import DELIVER_AT
 from cqs.model.queue import Queue, QueueName, name_of_arn
 from cqs.service.peek import find
 
@@ -82,7 +84,8 @@ async def retry(context: RequestContext, form: Form, error: CqsError) -> web.Str
     original, problem = context.parts.get("message", "")[:200], str(error)
     if original and isinstance(error, ResourceNotFound):
         original, problem = "", f"{error} What you typed can be sent as a new message."
-        queue = context.queue_named(QueueName(queue.account, fields.target or queue.name), "SendMessage")
+        with suppress(QueueDoesNotExist, AccessDenied):
+            queue = context.queue_named(QueueName(queue.account, fields.target or queue.name), "SendMessage")
     heading = "Not all were sent." if isinstance(error, PartlySent) else "Not done."
     return _page(context, queue, fields, original=original, error=problem, heading=heading)
 
@@ -99,6 +102,7 @@ def _page(
         tab="messages",
         fields=fields,
         original=original,
+        schedule=next((name for name, _, _ in fields.attributes if name == DELIVER_AT), ""),
         kinds=KINDS,
         names=names,
         line_formats=LINE_FORMATS,

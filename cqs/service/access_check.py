@@ -22,6 +22,7 @@ from cqs.service.topics.topics import find as find_topic
 from cqs.shapes.identities import CheckAccessRequest, CheckAccessResult
 from cqs.store.backend import Backend
 from cqs.util.net import parse_address
+from cqs.util.search import contains
 
 _RESOURCE = re.compile(r"(?:arn:aws:(sqs|sns):([a-z0-9-]+):([0-9]{12}):)?([A-Za-z0-9_.-]{1,256}|\*)")
 _ANY_SESSION = Session(b"", "*", 0)
@@ -103,6 +104,14 @@ async def explain_access(
     return CheckAccessResult(allowed=is_allowed, reason=f"{reason}.{note}")
 
 
+def describe_open_conditions(source_ip: str | None, *policies: str) -> str:
+    """Returns a sentence, without its full stop, if the policies name something of a call that a question leaves open.
+    Otherwise returns ""."""
+    unknown = (*(() if source_ip else ("aws:SourceIp",)), "aws:UserAgent", "aws:Referer")
+    keys = " and ".join(key for key in unknown if any(contains(one, key) for one in policies))
+    return keys and f"A condition on {keys}, which the question leaves open, may decide otherwise for a real call"
+
+
 def _find_action(text: str, service_of_arn: str) -> tuple[str, Action]:
     """Returns the service of the named action's resource, and the action's row."""
     prefix, _, name = text.lower().rpartition(":")
@@ -141,10 +150,12 @@ async def _explain(resources: Resources, caller: Caller, row: Action, arn: str, 
         by_role += ", and so does the resource's policy"
     if row.name in UNRESTRICTED:
         return f"Every user may call {row.name}"
+    note = describe_open_conditions(caller.circumstances.source_ip, caller.policy, resource_policy)
+    note = note and f". {note}"
     if not caller.policy:
-        return f"{by_role}; {caller.user} has no policy"
+        return f"{by_role}; {caller.user} has no policy{note}"
     reasons = [
         f"statement {number} of the user's policy allows {one}" if number else f"the resource's policy allows {one}"
         for one, number in restrictions.explain(caller, row.name, arn, resource_policy if mode is Mode.ENFORCED else "")
     ]
-    return f"{by_role}, and {' and '.join(reasons)} on {arn}"
+    return f"{by_role}, and {' and '.join(reasons)} on {arn}{note}"

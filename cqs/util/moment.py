@@ -8,13 +8,14 @@ from cqs.util.duration import parse_duration_ms
 EXAMPLES = "09:00, 2027-01-08 09:00, 2027-01-08T09:00+01:00 or 30m (ago)"
 _AGO = re.compile(r"([0-9.]+ ?[a-z]+)(?: ago)?")
 _SHORT_HOUR = re.compile(r"(?:^|(?<=[ T]))(?=[0-9]:)")
+_UTC = re.compile(r" ?UTC$", re.IGNORECASE)
 _TIME_OF_DAY = re.compile(r"[0-9]{2}:")
 
 
 def parse_moment_ms(text: str, now_ms: int, zone: tzinfo | None = None) -> int:
     """Returns the Unix time of a text like one of EXAMPLES, or 0 for an earlier time. A time without a date is today's.
-    One without a zone is in `zone`, by default the local one. Raises ValueError."""
-    given = _SHORT_HOUR.sub("0", text.strip())
+    One without an offset or "UTC" is in `zone`, by default the local one. Raises ValueError."""
+    given = _SHORT_HOUR.sub("0", _UTC.sub("Z", text.strip()))
     try:
         if ago := _AGO.fullmatch(given):
             return max(0, now_ms - parse_duration_ms(ago[1]))

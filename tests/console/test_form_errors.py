@@ -144,6 +144,12 @@ async def test_the_small_fields_of_a_message_and_of_dead_letters_show_their_erro
     assert 'value="long"' in hidden.text and 'value="none"' in moved.text
 
 
+async def test_an_edit_keeps_its_text_if_the_original_and_the_target_are_both_missing(desk):
+    page = await desk.post(f"{ORDERS}/messages/gone/edit", body="my text", target="none")
+
+    assert (page.status, "my text" in page.words) == (422, True)
+
+
 async def test_values_that_are_too_many_for_a_cookie_leave_the_error_whole(desk):
     many = {f"field{number}": "x" * 200 for number in range(100)}
 

@@ -46,9 +46,9 @@ async def desk(request):
     await desk.client.close()
 
 
-async def ask(desk, caller, action="SendMessage", ip="192.0.2.7", page=PAGE):
+async def ask(desk, caller, action="SendMessage", ip="192.0.2.7", page=PAGE, **more):
     """Returns the verdict or the errors, without the words of the question's fields."""
-    answer = await desk.get(f"{page}/try?caller={caller}&action={action}&ip={ip}", HX_Request="true")
+    answer = await desk.post(f"{page}/try", caller=caller, action=action, ip=ip, **more)
     return html.unescape(" ".join(re.findall(r'class="(?:note|field-error)[^>]*>([^<]*)', answer.text))) or answer.words
 
 
@@ -73,6 +73,34 @@ async def test_the_answer_follows_the_user_and_both_policies(desk):
     }.items():
         assert answer in await ask(desk, *question), question
     assert "No. gone is disabled." in (await desk.get(f"{PAGE}?caller=gone")).words, "also without a script"
+
+
+def deny_unless(key, operator="NotIpAddress", value="10.0.0.0/8"):
+    statement = DENY | {"Principal": "*", "Condition": {operator: {key: value}}}
+    return json.dumps({"Version": "2012-10-17", "Statement": [statement]})
+
+
+async def test_a_condition_that_the_question_leaves_open_gives_no_yes(desk):
+    by_address, by_agent = deny_unless("aws:sourceip", "IpAddress"), deny_unless("aws:UserAgent", "StringLike", "old*")
+
+    for caller, ip, policy, key in (
+        ("shop", "", by_address, "aws:SourceIp"),
+        (ACCOUNT, "", by_address, "aws:SourceIp"),
+        ("shop", "10.0.0.1", by_agent, "aws:UserAgent"),
+    ):
+        answer = await ask(desk, caller, ip=ip, policy=policy)
+        assert answer.startswith("That depends on the call.") and f"A condition on {key}," in answer
+    assert re.match(r"No\..*A condition on aws:SourceIp", await ask(desk, f"{OTHER}/ann", ip=""))
+    assert (await ask(desk, "shop", ip="", policy="")).startswith("Yes.")
+
+
+async def test_the_policy_is_tested_as_it_is_typed_and_is_not_saved(desk):
+    typed = deny_unless("aws:SourceIp")
+
+    assert "explicit deny" in await ask(desk, "shop", policy=typed)
+    assert "It is not saved" in (await desk.post(f"{PAGE}/try", caller="shop", policy=typed)).words
+    assert (await ask(desk, "shop", policy="{")).startswith("Nothing was tested")
+    assert (await ask(desk, "shop")).startswith("Yes.")
 
 
 @pytest.mark.parametrize("desk", ["signed"], indirect=True)

@@ -79,6 +79,7 @@ def look(chromium: Any, server: ServerProcess) -> Iterator[Callable[..., Eye]]:
             color_scheme=theme,
             java_script_enabled=is_scripted,
             reduced_motion="reduce",
+            timezone_id="Asia/Kolkata",  # Not UTC, so that a local time stands out.
         )
         contexts.append(context)
         context.set_default_timeout(60_000)

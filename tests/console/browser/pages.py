@@ -12,7 +12,6 @@ _NO_PAGES = (
     ".toml",
     ".jsonl",
     "/body",
-    "/policy/try",
     "/login",
     "/report-files/{name:.+}",
 )

@@ -76,6 +76,12 @@ def test_a_shorter_retention_is_confirmed_and_undo_says_what_is_gone(aging: str,
     page.get_by_role("button", name="Save", exact=True).click()
 
     expect(page.locator("main")).to_contain_text("deleted permanently, including those in flight: 1 message now.")
+    eye.expect("422")
+    page.get_by_role("button", name="Cancel").click()
+    expect(page.get_by_label("Retention")).to_have_value("4 m")
+    assert "stage" not in sqs.list_queue_tags(QueueUrl=url)["Tags"]
+    eye.wait_for_scripts()
+    page.get_by_role("button", name="Save", exact=True).click()
     page.get_by_label("to continue").fill("agde")
     page.locator("#typed").evaluate("field => field.form.submit()")  # Only a script disables the button.
     expect(page.locator("#e-typed")).to_contain_text("type 'aged' to continue")
