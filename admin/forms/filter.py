@@ -4,7 +4,7 @@ arrival. A message must match all given conditions. A time without a zone is in 
 from collections.abc import Mapping
 from datetime import UTC
 
-from cqs.model import ids
+from cqs.model import ids, limits
 from cqs.model.message_filter import Filter
 from cqs.util.moment import EXAMPLES, parse_moment_ms
 
@@ -22,8 +22,8 @@ def read_filter(context: RequestContext) -> Filter:
 
 def parse_filter(fields: Mapping[str, str], now_ms: int) -> Filter:
     """Returns the filter of these FIELDS. An empty field matches any message, and UNGROUPED those without a group.
-    Spaces around a value are dropped. Raises BadInput for a field that is filled in but sets no condition, and for
-    times in the wrong order."""
+    Spaces around a value are dropped. Raises BadInput for a field that is filled in but sets no condition, for an
+    impossible name, and for times in the wrong order."""
     given = {name: fields.get(name, "").strip() for name in FIELDS}
     attribute, has_value, value = given["attribute"].partition("=")
     path, has_json_value, json_value = given["json"].partition("=")
@@ -41,6 +41,11 @@ def parse_filter(fields: Mapping[str, str], now_ms: int) -> Filter:
         until_ms=_read_moment(given["until"], now_ms),
     )
     with Problems() as problems:
+        for field, chosen in (("group", wanted.group), ("tenant", wanted.tenant)):
+            if chosen and not limits.GROUP_OR_DEDUP_ID.fullmatch(chosen):
+                problems.add(field, f"The name of a {field} has up to 128 ASCII characters, and no space.")
+        if "/" in given["tenant"]:
+            problems.add("tenant", "The name of a tenant has no slash. Enter a zone as the message group.")
         name, time = "a name before the =", f"a time such as {EXAMPLES}"
         for field, condition, needed in (
             ("json", wanted.json_path, name),

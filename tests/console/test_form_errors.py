@@ -166,6 +166,11 @@ async def test_a_search_for_an_impossible_tenant_stays_on_its_page(desk, search)
     assert "Set limits for" not in page.words
 
 
+@pytest.mark.parametrize("search", ["group=a b", "tenant=a b", "tenant=a/b"])
+async def test_an_impossible_name_in_a_pools_filter_is_marked(desk, search):
+    assert list(read_problems(await desk.get(f"{JOBS}/messages?{search}"))) == [search.partition("=")[0]]
+
+
 @pytest.fixture
 async def letter(desk):
     """The queue `dead`, a dead-letter queue that holds the message "needle"."""
