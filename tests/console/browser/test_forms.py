@@ -121,7 +121,11 @@ def test_a_refusal_keeps_the_text_of_every_form_and_a_typed_policy_is_tested(sqs
     eye.open(own("form-typed", "/policy"))
     condition = {"IpAddress": {"aws:SourceIp": "192.0.2.0/24"}}
     deny = {"Effect": "Deny", "Principal": "*", "Action": "sqs:*", "Resource": "*", "Condition": condition}
-    typed, verdict, ask = json.dumps({"Statement": [deny]}), page.locator("#verdict"), page.get_by_text("Ask", exact=True)
+    typed, verdict, ask = (
+        json.dumps({"Statement": [deny]}),
+        page.locator("#verdict"),
+        page.get_by_text("Ask", exact=True),
+    )
     page.get_by_label("JSON").fill(typed)
     page.get_by_label("Who").fill(ACCOUNT)
     ask.click()
