@@ -27,6 +27,7 @@ from spark_jobs.common.arguments import (
 from spark_jobs.common.errors import JobError
 from spark_jobs.common.failures import SPARK_FAILURES, describe_failure, report_failure
 from spark_jobs.common.files import local_journal, needs_spark, remove
+from spark_jobs.common.progress import showing_stages
 from spark_jobs.common.session import DRIVER_MEMORY, interruptible, settings_for, start_session, stop_session
 from spark_jobs.common.workers import prepare_workers
 from spark_jobs.journal.archive import INCOMING, is_archive
@@ -72,7 +73,7 @@ def _audit_and_report(options: argparse.Namespace, command: str) -> tuple[Audit,
     settings = (settings_for(options.folders, read_from_s) if is_size_known else {}) | store_settings(options)
     spark = start_session("audit", options.master, memory=options.memory, settings=settings)
     try:
-        with interruptible(spark):
+        with interruptible(spark), showing_stages(spark):
             before = prepare() if is_remote else before
             prepare_workers(spark, options.folders, options.output)
             found = run_audit(spark, options)

@@ -42,6 +42,7 @@ from spark_jobs.checks.tables import POOL_TABLES, ROWS_SHOWN, Tables
 from spark_jobs.checks.verdict import Verdict, decide_verdict, describe_unended, require_accounted_time
 from spark_jobs.checks.window import Window, format_utc, is_within
 from spark_jobs.common import files
+from spark_jobs.common.progress import Stage, enter_stage
 from spark_jobs.common.staging import TIME_MS_MAX, is_small, materialize, union_all, write_parquet
 from spark_jobs.journal.archive import is_archive
 from spark_jobs.journal.census_progress import CensusProgress
@@ -121,6 +122,7 @@ def audit(
     """Reads the journals, reconciles them with `stored` if given, writes Parquet to `output`, and judges. Raises
     NoJournal, UnknownVersion."""
     try:
+        enter_stage(Stage.READING)
         reach = rules.window.reach if rules.window else None
         table = f"{output}/stage/events" if rules.names else f"{output}/events"
         journal = read_journal(spark, folders, f"{output}/stage", reach, table)
@@ -245,11 +247,13 @@ def _audit_journal(
     evidence = (
         live.to_evidence(Delays(0, rules.skew_ms)) if live else _gather_evidence(journal, rules, has_store=has_store)
     )
+    enter_stage(Stage.JUDGING)
     judged, signs = _judge(journal, rules, evidence, stored, f"{output}/stage")
     messages, sent, found = judged.messages, _select_sent(judged.messages, window), judged.select_findings()
     if "has_senders" in judged.features:
         found = union_all(found, deliveries.find_resends(messages).where(is_within(window)))
     found = write_parquet(accounts.select_findings(found), f"{output}/findings").drop("time", "window_start")
+    enter_stage(Stage.COUNTING)
     followed = _select_sent(messages, window, _was_listed(window))
     windows = materialize(accounts.count_windows(followed, found), f"{output}/stage/windows")
     has_pools = "has_pool" in judged.features
@@ -275,13 +279,13 @@ def _audit_journal(
     totals, rows = tables.collect(**_count_doubts(journal, messages, found, rules), **of_ledger)
     ledger = Ledger().add({name: rows.pop(name) for name in of_ledger}, _find_latest_ms(journal, window, live))
     doubts = rows.pop("of_messages")[0] | rows.pop("of_findings")[0]
-    totals = replace(
-        totals, lost_older=doubts["lost_older"], too_old=doubts["too_old"], skew_ms=judged.skew_ms, signs=signs
-    )
+    counts = {name: doubts[name] for name in ("lost_older", "too_old", "moved_in")}
+    totals = replace(totals, **counts, skew_ms=judged.skew_ms, signs=signs)
     result, period = _conclude(
         journal, rules, judged.evidence, live, totals, ledger, _count_publishes(journal, found, window, output)
     )
 
+    enter_stage(Stage.WRITING)
     write_parquet(accounts.select_verdicts(windows, period), f"{output}/verdicts")
     write_parquet(messages.where("is_heard").select(LIVES), f"{output}/lives")
     write_missing_messages(found, output, is_empty=not (ledger.count("lost") or ledger.count("undecided")))
@@ -377,8 +381,9 @@ def _count_orders(messages: DataFrame, judged: Judged, span_ms: int) -> DataFram
 
 
 def _count_doubts(journal: Journal, messages: DataFrame, found: DataFrame, rules: Rules) -> dict[str, DataFrame]:
-    """Counts the stored messages, and the messages and losses that date from before the window. `too_old` are messages
-    in the store, or received in the window, of which the earlier events may not have been read."""
+    """Counts the stored messages, those that were moved in, and the messages and losses that date from before the
+    window. `too_old` are messages in the store, or received in the window, of which the earlier events may not have
+    been read."""
     is_too_old = is_older = "false"
     if window := rules.window:
         is_older = f"(at_ms < {window.since_ms} OR detail IN ('{NOT_RECORDED}', '{ONLY_LISTED}'))"
@@ -386,7 +391,11 @@ def _count_doubts(journal: Journal, messages: DataFrame, found: DataFrame, rules
         if journal.unread or rules.is_excerpt:
             is_too_old = f"{sent_at_ms()} < {window.reach.from_ms} AND (is_stored OR {is_received})"
     return {
-        "of_messages": messages.selectExpr("count_if(is_stored) AS stored", f"count_if({is_too_old}) AS too_old"),
+        "of_messages": messages.selectExpr(
+            "count_if(is_stored) AS stored",
+            f"count_if({is_too_old}) AS too_old",
+            f"count_if(is_arrival AND {is_within(window, 'sent_ms')}) AS moved_in",
+        ),
         "of_findings": found.selectExpr(f"count_if({kind_in(Kind.LOST)} AND {is_older}) AS lost_older"),
     }
 

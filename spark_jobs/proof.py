@@ -52,6 +52,7 @@ from spark_jobs.common.arguments import (
 from spark_jobs.common.errors import EndpointFailed, JobError, NoJournal
 from spark_jobs.common.failures import SPARK_FAILURES, describe_failure, report_failure
 from spark_jobs.common.ownership import OF_REPLAY, check_inputs_outside
+from spark_jobs.common.progress import Stage, enter_stage, showing_stages
 from spark_jobs.common.session import (
     DRIVER_MEMORY,
     SMALL,
@@ -344,7 +345,8 @@ def _prove(run: Run) -> int:
                     _run_load(spark, run, target, recording)
             seen = coalesce_if_small(read_observations(spark, run.observations, run.name))
             is_stopped = bool(run.failures)
-            views = _audit_views(spark, run, target, seen, list_names(recording.plan) if recording else {})
+            with showing_stages(spark):
+                views = _audit_views(spark, run, target, seen, list_names(recording.plan) if recording else {})
             answer = _judge_performance(run, target, recording, views, seen, is_stopped=is_stopped)
             page = _write_report(run, target, views, seen, before, answer)
     finally:
@@ -487,6 +489,7 @@ def _audit_views(spark: SparkSession, run: Run, target: Target, seen: DataFrame,
     except (JobError, *SPARK_FAILURES) as error:
         journal, reason = None, error if isinstance(error, JobError) else describe_failure(error, options.memory)
         run.failures.append(f"only the clients' view was audited: {reason}")
+    enter_stage(Stage.CLIENTS)
     if journal is None:
         return Views(audit_clients(seen, f"{output}/clients", rules), failures=tuple(run.failures))
     found = spark.read.parquet(escape_glob(f"{output}/findings"))

@@ -152,7 +152,8 @@ def _follow(spark: SparkSession, options: argparse.Namespace) -> None:
     usual_ms = ARCHIVE_DELAY_MS if is_uploaded else DELAY_MS
     delays = Delays(usual_ms if options.delay_ms is None else options.delay_ms, options.clock_skew_ms)
     since_ms = options.since(now_ms()) if options.since else None
-    stream = Stream(spark, options.output, Options(options.folders, delays, is_uploaded, since_ms, options.keep))
+    chosen = Options(options.folders, delays, is_uploaded, since_ms, options.keep, shows_progress=True)
+    stream = Stream(spark, options.output, chosen)
     stream.catch_up() if options.once else stream.follow()
 
 

@@ -49,5 +49,6 @@ def _is_valid(statement: Statement) -> bool:
     return (
         len(statement.windows) + len(statement.incidents) + len(statement.examples) <= ENTRIES_MAX
         and all(0 <= getattr(one, name) <= NUMBER_MAX for one in (statement, *statement.windows) for name in names)
+        and 0 <= statement.omitted_incidents <= NUMBER_MAX
         and all(one.from_ms < one.until_ms for one in statement.windows)
     )

@@ -142,6 +142,8 @@ class Totals:
     signs: Mapping[str, int] | None = None
     """Signs that a journal is missing (`spark_jobs.checks.missing_nodes`). It is None if all journals were given, or if
     there is nothing to explain."""
+    moved_in: int = 0
+    """How many of the acknowledged messages came from another queue. Only a batch audit of a journal counts them."""
 
     def of(self, kind: Kind) -> int:
         """Returns the number of findings of this kind."""

@@ -112,7 +112,8 @@ def build_statement(ledger: Ledger, period: Period, evidence: Evidence, latest_m
         Incident(text=text, from_ms=max(from_ms, shown_ms), until_ms=min(until_ms, latest_ms), is_gap=is_gap)
         for text, from_ms, until_ms, is_gap in sorted(spans, key=lambda span: span[1])
         if shown_ms < until_ms and from_ms <= latest_ms
-    ][-INCIDENTS_MAX:]
+    ]
+    omitted, incidents = len(incidents[:-INCIDENTS_MAX]), incidents[-INCIDENTS_MAX:]
     gaps, windows = [one for one in incidents if one.is_gap], []
     empty = {time_ms for gap in gaps for time_ms in (*range(gap.from_ms, gap.until_ms, WINDOW_MS), gap.until_ms)}
     for from_ms, counts in _add_windows([*ledger.windows.items(), *((ms, {}) for ms in empty)], latest_ms).items():
@@ -134,6 +135,7 @@ def build_statement(ledger: Ledger, period: Period, evidence: Evidence, latest_m
         judged_ms=period.judged_ms if period.judged_ms > period.from_ms else 0,
         windows=tuple(windows),
         incidents=tuple(incidents),
+        omitted_incidents=omitted,
         examples=tuple(ledger.examples),
         unseen=tuple(period.unseen),
         **{name: ledger.count(name) for name in COUNTS},

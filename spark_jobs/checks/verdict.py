@@ -143,7 +143,8 @@ def _describe_publishes(publishes: Publishes | None) -> tuple[str, ...]:
         f"(first: publish {row['publish_id']} to {row['topic']}): {row['reason']}"
         for row in publishes.drops[:_DROPS_NAMED]
     )
-    return counts, *drops
+    more = ["further copies were dropped: the table dropped_copies has all"] if publishes.drops[_DROPS_NAMED:] else []
+    return counts, *drops, *more
 
 
 def _list_doubts(totals: Totals, integrity: Integrity, followed: int = 0) -> tuple[str, ...]:

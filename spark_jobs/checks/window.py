@@ -88,7 +88,9 @@ class Window:
             return f"{self}: 0 messages sent; those sent after that need a later audit"
         ended = totals.deleted + totals.ended_otherwise
         waiting = totals.acknowledged - ended - (totals.of(Kind.LOST) - totals.lost_older)
-        return f"{self}: {counted(totals.acknowledged, 'message')} sent, {ended} ended, {waiting} not settled yet"
+        sent = counted(totals.acknowledged - totals.moved_in, "message")
+        moved = f" and {totals.moved_in} moved in from another queue" if totals.moved_in else ""
+        return f"{self}: {sent} sent{moved}, {ended} ended, {waiting} not settled yet"
 
     def describe_unread(self, files: int) -> str:
         """Says in a sentence how many files were not read, and why."""

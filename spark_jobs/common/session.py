@@ -21,6 +21,7 @@ import pyspark
 from py4j.protocol import Py4JError
 from pyspark.sql import SparkSession
 
+from cqs.util.progress import ERASE
 from spark_jobs.common.errors import JobError
 from spark_jobs.common.files import is_url, local_journal
 
@@ -258,7 +259,11 @@ def _prepare_unix_sockets() -> dict[str, str]:
     is_short = len(os.fsencode(tempfile.gettempdir())) <= _SOCKETS_PARENT_BYTES_MAX
     folder = tempfile.mkdtemp(prefix="cqs-", dir=None if is_short else "/tmp")
     atexit.register(shutil.rmtree, folder, ignore_errors=True)
-    return {"spark.python.unix.domain.socket.enabled": "true", "spark.python.unix.domain.socket.dir": folder}
+    return {
+        "spark.python.unix.domain.socket.enabled": "true",
+        "spark.python.unix.domain.socket.dir": folder,
+        "spark.python.daemon.module": "spark_jobs.common.daemon",
+    }
 
 
 def write_archive_option(path: Path) -> str:
@@ -288,7 +293,7 @@ def interruptible(spark: SparkSession, said: str = "interrupted, and nothing is 
 
     def end(number: int, _: object) -> None:
         codes.append(128 + number)
-        os.write(sys.stderr.fileno(), f"audit: {said}\n".encode())
+        os.write(sys.stderr.fileno(), f"{ERASE * sys.stderr.isatty()}audit: {said}\n".encode())
         _silence(spark)
         jvm = getattr(spark.sparkContext._gateway, "proc", None)
         if jvm is not None:

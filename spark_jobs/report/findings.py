@@ -101,7 +101,7 @@ def render_findings(views: Mapping[str, Audit], differences: Differences) -> str
         for kind in MEANINGS
     }
     if differences.reasons:
-        where = " The messages are in differences/ beside this page." if differences.examples else ""
+        where = " The list shows examples. All are in differences/ beside this page." if differences.examples else ""
         summary = f"<p>{_badge(Severity.VIOLATION)}{where}</p>"
         examples = _examples(Kind.VIEWS_DIFFER, differences.examples[: EXAMPLES_SHOWN * len(differences.reasons)])
         found[Kind.VIEWS_DIFFER] = [(Severity.VIOLATION, summary + bullets(differences.reasons) + examples)]
@@ -127,7 +127,8 @@ def _of_view(name: str, view: Audit, kind: Kind) -> tuple[Severity, str]:
         notes.append("Why: " + ", ".join(f"{row['reason']} ({number(row['count'])})" for row in again) + ".")
     if name == JOURNAL and kind in VIOLATIONS and severity is Severity.DOUBT:
         notes.append(_APPARENT)
-    if sum(row.get("amount") or 1 for row in rows) < count:
+    if (shown := sum(row.get("amount") or 1 for row in rows)) < count:
+        notes.append(f"The list shows only {number(shown)} of these {number(count)}.")
         is_listed = view.statement and kind in (Kind.LOST, Kind.PERHAPS_ENDED) and severity is not Severity.ALLOWED
         notes.append(f"All are in {MISSING_FILE if is_listed else folder_of(name, 'findings')} beside this page.")
     counts = " ".join(f"{_badge(one)} <b>{number(part)}</b>" for one, part in _split_count(view, kind).items())

@@ -99,7 +99,8 @@ def render_pools(found: Audit) -> str:
     is_cut = sum(pool["tenants"] for pool in pools) > GROUPS_SHOWN
     more = f"<p>The {GROUPS_SHOWN} that fared worst; all are in pool_tenants/ beside this page.</p>" if is_cut else ""
     waits = f"<h3>Waiting time, from vesting to first delivery</h3>{more}{table(_POOL_TENANTS, shown)}"
-    return view_section("Pools", JOURNAL, f"<p>{_FAIRNESS}</p>{table(_POOLS, pools[:GROUPS_SHOWN])}{waits}")
+    busiest = f"<p>The {GROUPS_SHOWN} busiest; all are in pools/ beside this page.</p>" if pools[GROUPS_SHOWN:] else ""
+    return view_section("Pools", JOURNAL, f"<p>{_FAIRNESS}</p>{busiest}{table(_POOLS, pools[:GROUPS_SHOWN])}{waits}")
 
 
 _TOPICS = {
@@ -145,6 +146,6 @@ def render_topics(found: Audit) -> str:
     )
     body = ""
     for heading, head, rows, folder in parts:
-        more = f"<p>{GROUPS_SHOWN} rows; all are in {folder}/ beside this page.</p>" if rows[GROUPS_SHOWN:] else ""
+        more = f"<p>The first {GROUPS_SHOWN}; all are in {folder}/ beside this page.</p>" if rows[GROUPS_SHOWN:] else ""
         body += f"<h3>{heading}</h3>{more}{table(head, rows[:GROUPS_SHOWN])}" if rows else ""
     return view_section("Topics", JOURNAL, body) if body else ""

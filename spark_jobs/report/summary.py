@@ -20,6 +20,7 @@ _UNANSWERED = (
 _DEFINITIONS = {
     "verdict": "Of this view alone.",
     "acknowledged": "Messages that a queue accepted.",
+    "moved in": "Those of them that came from another queue, such as dead letters. They count in both queues.",
     "others": "Messages that the audit follows although it has not counted their send.",
     "ended": "Messages that were deleted, moved, expired or purged.",
     "open": "Messages that have not ended, while nothing shows that they are gone.",
@@ -82,6 +83,7 @@ def _figures(name: str, view: Audit) -> dict[str, str]:
         "hidden too short": number(totals.of(Kind.HIDDEN_TOO_SHORT)),
     }
     if name == JOURNAL:
+        figures |= {"moved in": number(totals.moved_in)} if totals.moved_in else {}
         figures["ended otherwise"] = number(totals.ended_otherwise)
         figures["in the store"] = number(view.store.stored) if view.store else "not read"
     if statement := view.statement:  # The headline's counts.

@@ -4,10 +4,11 @@ from msgspec.structs import asdict
 
 from cqs.telemetry.audit import timeline
 from cqs.telemetry.audit.statement import Statement, name_kind
+from cqs.util.plural import counted
 from spark_jobs.report.html import bullets, section, table
 
 _HEAD = {name: name for name in ("account", "queue", "status", "kind", "sent", "found", "message", "cause", "detail")}
-_CUT = "<p>This list is cut. The audit's tables <code>findings</code> and <code>messages</code> have all.</p>"
+_CUT = "<p>This list is cut after {}. The audit's tables <code>findings</code> and <code>messages</code> have all.</p>"
 
 
 def render_timeline(statement: Statement) -> str:
@@ -18,6 +19,8 @@ def render_timeline(statement: Statement) -> str:
     parts += [_render_period(column.period) for column in columns]
     if count := len(whole.incidents):
         parts += [f"<details{' open' * (count <= 10)}><summary>Incidents</summary>{_list_incidents(whole)}</details>"]
+    if count := whole.omitted_incidents:
+        parts += [f"<p>The time line leaves out {counted(count, 'earlier incident')}.</p>"]
     return section("Time line (UTC)", "".join(parts)) if columns else ""
 
 
@@ -41,9 +44,11 @@ def _render_period(period: timeline.Period) -> str:
         }
         for one in period.listed
     ]
+    cut = _CUT.format(counted(len(rows), "row")) if period.is_cut else ""
+    cut += "<p>Messages that ended normally are not listed.</p>" if period.counts["ended"] else ""
     return (
         f'<div class="period" id="at-{period.from_ms}"><h3>{period.label}</h3><p>{period.summary}.</p>'
-        f"{_list_incidents(period)}{_CUT * period.is_cut}{table(_HEAD, rows) if rows else ''}</div>"
+        f"{_list_incidents(period)}{cut}{table(_HEAD, rows) if rows else ''}</div>"
     )
 
 

@@ -35,6 +35,7 @@ from spark_jobs.checks.judging import Judged, judge_steps
 from spark_jobs.checks.missing_nodes import IS_UNRECEIVED
 from spark_jobs.checks.queues import CALL_COUNTS, merge_queue_steps
 from spark_jobs.checks.survey import Survey, survey_queues
+from spark_jobs.common.progress import Stage, enter_stage
 from spark_jobs.common.staging import (
     collect_all,
     hold_if_small,
@@ -96,6 +97,7 @@ class Batch:
     def run(self, new: DataFrame, late: Sequence[Span], resize: Callable[[int], None]) -> StateMetadata:
         """Writes the rows of the state and the tables' new files, and returns the metadata. `late` are the times of
         late files, and `resize` gets the number of old steps. Raises JobError."""
+        enter_stage(Stage.JUDGING)
         steps, parked = self._gather(new, late, resize)
         steps, survey, reopened = self._survey(hold_if_small(steps), late)
         judged = self._judge(steps, survey)
@@ -103,6 +105,7 @@ class Batch:
         messages, found = self._find(judged, parked, prior)
         sizes, shown = self._inspect(messages, found, parked)
         self._keep_open(messages, parked, census.select_unsettled(steps, judged.evidence), sizes.parkable_messages)
+        enter_stage(Stage.COUNTING)
         changes = self._count(messages, found, judged.queues, parked, reopened, sizes)
 
         rows: _Rows = {"tallies": [], "judged": [], "lost": []}
@@ -115,6 +118,7 @@ class Batch:
             ledger=self.then.ledger.add(rows, self.now.latest_ms),
             lost=[*rows["lost"], *(one for one in self.then.lost if one["address"] not in again)][:LISTED_MAX],
         )
+        enter_stage(Stage.WRITING)
         self._write_verdicts(changes)
         self._write_tables(messages, found, sizes)
         self._write_losses(found, reopened, has_losses=bool(rows["lost"]))

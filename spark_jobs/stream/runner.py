@@ -9,6 +9,7 @@ events that must correct a window.
 
 import sys
 from collections.abc import Mapping, Sequence
+from contextlib import nullcontext
 from dataclasses import dataclass, replace
 from functools import reduce
 from time import sleep, time
@@ -24,6 +25,7 @@ from spark_jobs.checks.statement import DAY_MS
 from spark_jobs.common import files
 from spark_jobs.common.errors import JobError, NoJournal, UnknownVersion
 from spark_jobs.common.failures import SPARK_FAILURES
+from spark_jobs.common.progress import Stage, enter_stage, showing_stages
 from spark_jobs.common.session import fit_session
 from spark_jobs.common.staging import name_hour, union_all, write_parquet
 from spark_jobs.journal import coverage
@@ -61,6 +63,7 @@ class Options:
     since_ms: int | None = None
     """The verdict leaves out what was found before this."""
     keep_ms: int = KEEP_MS
+    shows_progress: bool = False
 
 
 class Stream:
@@ -140,6 +143,13 @@ class Stream:
     def _run_batch(self, listing: Listing) -> dict[str, Exception]:
         """Audits the listed files, commits and publishes the new state, and returns the files that could not be
         read."""
+        with showing_stages(self._job) if self._options.shows_progress else nullcontext():
+            failed = self._commit_batch(listing)
+        self._finish_batch()
+        return failed
+
+    def _commit_batch(self, listing: Listing) -> dict[str, Exception]:
+        enter_stage(Stage.READING)
         delays, stage = self._options.delays, f"{self._output}/stage"
         here = replace(self._directory, number=self._directory.number + 1)
         then = coverage.rewind(self._stored, delays, _read_clock_ms())
@@ -175,7 +185,6 @@ class Stream:
         now = replace(now, offset=listing.commit(read.failed), risen_ms=risen, forgotten_ms=forgotten_ms)
         here.write_metadata(now)
         self._directory, self._stored, self._idle = here, now, {}
-        self._finish_batch()
         return read.failed
 
     def _advance(

@@ -216,3 +216,14 @@ async def test_an_older_audits_proof_of_no_time_is_shown_as_unproven(desk, tmp_p
         for page in (await desk.get("/reports"), await listing.get("/reports")):
             assert statement["text"] in page.words
             assert PROVEN not in page.text and ">unproven<" in page.text
+
+
+async def test_the_live_audit_says_which_lists_it_cuts(desk, tmp_path):
+    lost = [{"kind": "lost", "account": DEFAULT_ACCOUNT, "queue": "orders", "message_id": "m"}] * 21
+    statement = msgspec.structs.replace(build_month(desk.bench.clock.now_ms()), omitted_incidents=3)
+    publish(desk, tmp_path, lost=lost, statement=statement, verdict={"state": "violated", "reasons": ["why"] * 22})
+
+    words = (await desk.get("/reports")).words
+
+    assert "Only the latest 20 are listed" in words and "the first 20 of 22 reasons" in words
+    assert "leaves out 3 earlier incidents" in words

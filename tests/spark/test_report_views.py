@@ -42,7 +42,8 @@ def test_one_loss_stands_before_two_hundred_duplicates_and_both_have_examples(tm
         ". violation 1 in the journal. Receivers emptied the queues, so these are lost. sent" in shown["not received"]
     )
     assert shown["not received"].endswith("2026-09-21 22:40:00.250 UTC q s0-1#0")
-    assert "no violation 200 in the journal. Why: timeout ran out (1). All are in findings/" in shown["duplicate"]
+    assert "no violation 200 in the journal. Why: timeout ran out (1)." in shown["duplicate"]
+    assert "The list shows only 5 of these 200. All are in findings/" in shown["duplicate"]
     assert shown["duplicate"].count("s0-1#") == 5
     assert figures["tables"]["findings"][0]["kind"] == "not received"
 

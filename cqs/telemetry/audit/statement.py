@@ -46,8 +46,8 @@ class Counts(msgspec.Struct, frozen=True, kw_only=True):
     """Counts what became of some messages. Each one that was `sent` is `ended`, `open`, `lost` or `undecided`."""
 
     sent: int = 0
-    """Acknowledged messages, and those without a recorded send that a census listed, or that were seen after a
-    fault."""
+    """Messages that were sent or moved in, and those without a recorded send that a census listed, or that were seen
+    after a fault."""
     ended: int = 0
     open: int = 0
     lost: int = 0
@@ -124,6 +124,8 @@ class Statement(Counts, frozen=True, kw_only=True):
     """The windows in order of time. A window without a message or a gap is left out. Windows older than a day are
     merged into hours."""
     incidents: tuple[Incident, ...] = ()
+    omitted_incidents: int = 0
+    """How many earlier incidents are left out, to limit the list."""
     examples: tuple[Example, ...] = ()
     """A limited number of findings, worst first. The table `findings` has them all."""
     unseen: tuple[Sighting, ...] = ()

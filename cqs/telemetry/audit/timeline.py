@@ -47,6 +47,8 @@ class Period(msgspec.Struct, frozen=True, kw_only=True):
     """The findings about the messages that were sent in the period."""
     found: tuple[Example, ...] = ()
     """The losses of earlier messages that were found in the period."""
+    omitted_incidents: int = 0
+    """How many incidents the statement leaves out, if some of them may lie in the period."""
 
     @property
     def listed(self) -> list[Example]:
@@ -62,8 +64,9 @@ class Period(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def summary(self) -> str:
-        """Returns the counts that are not zero, in words."""
-        counts = [(count, name.removesuffix("s") if count == 1 else name) for name, count in self.counts.items()]
+        """Returns the counts that are not zero, in words. `sent` includes moves, so it is called messages."""
+        named = [(count, "messages" if name == "sent" else name) for name, count in self.counts.items()]
+        counts = [(count, name.removesuffix("s") if count == 1 else name) for count, name in named]
         text = ", ".join(f"{count:,} {name}" for count, name in counts if count) or "No messages"
         return f"{text}. A loss of earlier messages was found" if self.found else text
 
@@ -180,6 +183,7 @@ def _build_period(statement: Statement, from_ms: int, until_ms: int) -> Period:
             for number, one in enumerate(statement.incidents, 1)
             if one.from_ms < until_ms and (one.from_ms >= from_ms or one.until_ms > from_ms)
         },
+        omitted_incidents=statement.omitted_incidents * any(from_ms <= one.from_ms for one in statement.incidents[:1]),
         examples=tuple(one for one in statement.examples if from_ms <= one.window_ms < until_ms),
         found=tuple(
             one for one in statement.examples if one.is_loss and one.window_ms < from_ms <= one.found_ms < until_ms

@@ -54,6 +54,7 @@ def test_each_kind_is_found_as_often_as_it_was_planted(played: Played) -> None:
     assert played.audit.totals.found == planted
     assert played.audit.totals.duplicates == duplicates
     assert played.audit.totals.acknowledged == played.golden.acknowledged
+    assert played.audit.totals.moved_in == 3
     assert played.audit.totals.duplicate_rate == duplicates / played.golden.acknowledged
 
 

@@ -243,6 +243,12 @@ def test_what_waits_is_told_beside_what_was_lost_of_earlier_sends() -> None:
     assert Window(0, 1_000, 2_000).describe(lost).endswith(": 10 messages sent, 7 ended, 2 not settled yet")
 
 
+def test_a_move_is_no_send() -> None:
+    text = WINDOW.describe(Totals(acknowledged=64, moved_in=3, deleted=60, ended_otherwise=3))
+
+    assert text.endswith(": 61 messages sent and 3 moved in from another queue, 63 ended, 1 not settled yet")
+
+
 def test_an_empty_window_says_that_later_messages_are_not_judged() -> None:
     text = Window(0, 1_000, 2_000).describe(Totals())
 

@@ -13,7 +13,6 @@ from cqs.cli.commands.message_counts import MessageCounts, count_messages
 from cqs.cli.commands.messages import selection
 from cqs.cli.commands.no_effect import warn_of_no_effect
 from cqs.cli.commands.pause_notice import warn_if_paused
-from cqs.cli.commands.progress import draw_bar, showing_progress
 from cqs.cli.commands.server_command import Session, retrying_command
 from cqs.client import CallFailed
 from cqs.client.optional import optional_calls
@@ -21,6 +20,7 @@ from cqs.errors import NO_DEAD_LETTER_QUEUE
 from cqs.model.limits import MOVE_RATE_MAX
 from cqs.util.clock import SystemClock
 from cqs.util.plural import counted
+from cqs.util.progress import draw_bar, showing_progress
 
 POLL_S = 1.0
 SOURCES_MAX = 100

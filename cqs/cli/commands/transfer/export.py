@@ -11,12 +11,12 @@ from typing import BinaryIO
 import click
 
 from cqs.cli.commands.no_effect import warn_of_no_effect
-from cqs.cli.commands.progress import showing_progress
 from cqs.cli.commands.server_command import Session, retrying_command, with_epilog
 from cqs.cli.transfer.exporter import AmbiguousQueue, Exporter, Incomplete
 from cqs.errors import CqsError
 from cqs.model.identity import ACCOUNT_ID, DEFAULT_ACCOUNT
 from cqs.util.private_file import replacing
+from cqs.util.progress import showing_progress
 
 _DETAILS = """
 The command fails if a message is damaged or another data centre does not answer. It warns of whatever it leaves out,

@@ -10,7 +10,6 @@ from typing import IO
 import click
 
 from cqs.cli.commands.parameters import STDIN, STDIN_NAME
-from cqs.cli.commands.progress import showing_progress
 from cqs.cli.commands.server_command import Session, retrying_command, with_epilog
 from cqs.cli.commands.transfer.lockout import warn_of_lockout
 from cqs.cli.transfer import Notify
@@ -20,6 +19,7 @@ from cqs.cli.transfer.importer import Importer
 from cqs.cli.transfer.verification import check_lines
 from cqs.client import Client
 from cqs.errors import CqsError, UnreadableText
+from cqs.util.progress import showing_progress
 from cqs.util.text import read_lines
 
 _CHANGED = "the export's checksum is wrong. Unless it was edited on purpose, check the queues and topics"

@@ -8,7 +8,6 @@ import click
 
 from cqs.cli.commands.endpoint import client_of, read_target_environ
 from cqs.cli.commands.no_effect import warn_of_no_effect
-from cqs.cli.commands.progress import showing_progress
 from cqs.cli.commands.retrying import RetryingClient
 from cqs.cli.commands.server_command import Session, retrying_command, with_epilog
 from cqs.cli.commands.transfer.durability import describe_volatility
@@ -19,6 +18,7 @@ from cqs.cli.transfer.exporter import AmbiguousQueue
 from cqs.cli.transfer.migration import Migration, SameQueue
 from cqs.errors import CqsError
 from cqs.util.plural import counted
+from cqs.util.progress import showing_progress
 
 _WAIT_S = 60
 

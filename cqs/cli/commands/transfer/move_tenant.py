@@ -7,7 +7,6 @@ import click
 
 from cqs.cli.commands.endpoint import client_of, read_target_environ
 from cqs.cli.commands.pause_notice import warn_if_paused
-from cqs.cli.commands.progress import showing_progress
 from cqs.cli.commands.retrying import RetryingClient
 from cqs.cli.commands.server_command import Session, retrying_command, with_epilog
 from cqs.cli.commands.transfer.durability import describe_volatility
@@ -17,6 +16,7 @@ from cqs.client import CallFailed, Client
 from cqs.client.options import widen_endpoint
 from cqs.errors import CqsError
 from cqs.util.plural import counted
+from cqs.util.progress import showing_progress
 from cqs.util.terminal import escape_text
 
 _UNFINISHED = "Nothing is lost, but the tenant may be paused at the source: run the command again to finish the move."

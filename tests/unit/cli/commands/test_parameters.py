@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from cqs.cli.commands import progress
+from cqs.util import progress
 from cqs.util.terminal import escape_json
 from tests.protocol.measured import measured
 from tests.support.patching import replace_in

@@ -19,7 +19,7 @@ def test_one_bad_minute_of_a_month_fills_a_column_at_every_scale():
 
     assert lengths == [DAY_MS, HOUR_MS, 2 * WINDOW_MS, WINDOW_MS]
     assert period.label == "2026-12-31 16:00 to 16:01 UTC: violated"
-    assert period.summary == "500 sent, 498 ended, 2 lost"
+    assert period.summary == "500 messages, 498 ended, 2 lost"
     assert not period.is_cut
 
 
