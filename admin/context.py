@@ -14,6 +14,7 @@ from cqs.model.queue import Queue, QueueName
 from cqs.telemetry.changes.notes import Change
 
 from .console import Console
+from .queries.dead_letters import is_archive
 from .render import return_paths
 from .render.links import DOTS_MARK, PREFIX, Links, read_base_path
 from .render.refusal import Refusal, showing
@@ -201,6 +202,10 @@ class RequestContext:
         """Returns whether the viewer's role has the permission, so that a template can offer the action. The server
         checks again when it is done."""
         return self.viewer.may(permission)
+
+    def find_letters_page(self, queue: Queue) -> str:
+        """Returns the name of the queue's page on which messages are found and sent back."""
+        return "archive" if is_archive(self.console.engine, queue) else "dead-letters"
 
     def here(self, path: str = "", /, **changes: object) -> str:
         """Returns the URL of this page, or of another with the same query, with some values changed; "" removes a

@@ -184,6 +184,7 @@ ROUTES: tuple[Page | Action, ...] = (
     Page(_QUEUE + "/send", send.show, "SendMessage"),
     Action(_QUEUE + "/send", send_messages.act, "SendMessage", send.retry, bytes_max=FORM_BYTES_MAX),
     Page(_QUEUE + "/dead-letters", dead_letters.show, reads_messages=True),
+    Page(_QUEUE + "/archive", dead_letters.show, reads_messages=True),
     Page(_QUEUE + "/dead-letters.csv", message_tables.download_dead_letters_csv, reads_messages=True),
     Page(_QUEUE + "/redrive", confirm_redrive, "StartMessageMoveTask", reads_messages=True),
     Action(_QUEUE + "/redrive", redrive.act, "StartMessageMoveTask", reads_messages=True),

@@ -13,8 +13,7 @@ from aiohttp import web
 
 from cqs.errors import InvalidParameterValue
 from cqs.model import ids, limits
-from cqs.model.message_filter import Filter
-from cqs.model.queue import Queue
+from cqs.model.message_filter import EVERYTHING, Filter
 from cqs.service.matches import take_cutoff
 from cqs.service.moves import tasks as move_tasks
 from cqs.service.moves.scope import Confirmed
@@ -26,10 +25,11 @@ from ..forms.confirmed import read_confirmed
 from ..forms.letter_filter import read_letter_filter
 from ..forms.parse import BadInput, Form
 from ..forms.problems import Problems
+from ..queries.dead_letters import find_former_sources
 from ..queries.topics import build_recovery
 from ..responses import redirect
 from ..views.dead_letters import SHOWN_MAX
-from ..views.redrive import NEEDED, describe_pauses, find_target, list_targets
+from ..views.redrive import NEEDED, describe_pauses, find_target, limit_targets, list_targets
 
 
 async def act(context: RequestContext, form: Form) -> ActionResult | web.StreamResponse:
@@ -59,9 +59,11 @@ async def act(context: RequestContext, form: Form) -> ActionResult | web.StreamR
     else:
         for permission, one in move_tasks.list_permissions(engine, queue, target_arn):
             context.authorize(permission, one)
+        if await find_former_sources(engine, queue):
+            wanted = EVERYTHING  # Without a filter, only a queue that is in use as such can be redriven.
         if asked.is_filtering:
             notes.append("The filter has no effect on a redrive of all.")
-    allowed = None if target else _limit_targets(context, queue)
+    allowed = None if target else await limit_targets(context, queue)
     subscribers = await list_subscribers(engine, queue, None if target else partial(build_recovery, context))
     with explain_running(queue.name):
         handle = await move_tasks.start(
@@ -101,11 +103,3 @@ def _read_chosen(form: Form) -> Filter:
         raise BadInput(f"Choose 1 to {SHOWN_MAX:,} messages.")
     since_ms, last_ms = ids.ms_of(min(addresses)), ids.ms_of(max(addresses))
     return Filter(any_id=frozenset(map(ids.text_of, addresses)), since_ms=since_ms, until_ms=last_ms + 1)
-
-
-def _limit_targets(context: RequestContext, queue: Queue) -> frozenset[str] | None:
-    """Returns the ARNs of the queues to which the viewer may return messages, or None if that is every queue."""
-    engine = context.console.engine
-    if move_tasks.limit_targets(engine, queue, context.authorize) is None:
-        return None
-    return frozenset(one.arn for one in engine.registry.list_origins(queue) if context.may_on_queue("SendMessage", one))

@@ -42,7 +42,7 @@ async def act(context: RequestContext, form: Form) -> ActionResult:
     )
     sender_id, pending_changes = context.viewer.caller(queue.account).sender_id, context.console.pending_changes
     is_gone = len(wanted) == 1 and what is not Change.HIDE
-    lists = (context.links.queue(queue, page) for page in ("messages", "dead-letters"))
+    lists = (context.links.queue(queue, page) for page in ("messages", "dead-letters", "archive"))
     path = find_return_path(context, form, *lists) if is_gone else _back(context, form, queue)
     if what is Change.DELETE and pending_changes.is_on:
         gone: list[Miss] = []

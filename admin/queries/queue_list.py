@@ -139,8 +139,9 @@ def _sort_key(engine: Engine, order: str) -> Callable[[Depth], float]:
 
 
 def fullest(engine: Engine, account: str, limit: int) -> list[Queue]:
-    """Returns the queues of the account with the most messages in the last sample, in descending order."""
-    held = [depth for depth in engine.metrics.depths.held() if depth.name.account == account]
+    """Returns the queues of the account with the most messages in the last sample, in descending order. Archives
+    are left out."""
+    held = [depth for depth in engine.metrics.depths.held() if depth.name.account == account and not depth.is_archive]
     sizes = [depth.messages for depth in held]
     least = min(nlargest(limit, sizes), default=0)
     full = [depth for depth, size in zip(held, sizes, strict=True) if size >= least]

@@ -78,6 +78,7 @@ async def show(context: RequestContext) -> web.StreamResponse:
     return context.page(
         "overview.html",
         figures=totals,
+        archived=_count_archived(context),
         alarms=shown,
         alarm_pages=alarm_pages,
         has_all_alarms=has_all_alarms,
@@ -93,6 +94,12 @@ async def show(context: RequestContext) -> web.StreamResponse:
         sampled_ms=context.console.engine.metrics.depths.sampled_ms,
         snippets=_first_steps(context) if not totals.queues else [],
     )
+
+
+def _count_archived(context: RequestContext) -> int:
+    """Returns how many messages the totals leave out because they are in archives."""
+    archives = context.console.engine.metrics.depths.list_archives()
+    return sum(one.messages for one in archives if context.is_server_account or one.name.account == context.account)
 
 
 def _count_uncounted(context: RequestContext) -> int:
@@ -122,7 +129,7 @@ def compute_totals(context: RequestContext) -> Totals:
     metrics = engine.metrics
     if not context.is_server_account:
         own = [queue.uid for queue in engine.registry if queue.account == context.account]
-        depth = metrics.depths.totals(account=context.account)
+        depth = metrics.depths.totals({one.uid for one in metrics.depths.list_archives()}, context.account)
         return Totals(depth=depth, queues=len(own), waiting=sum(map(engine.waiters.count, own)))
     now_s = context.now_ms // 1_000
     rates = _rates(metrics.ring, now_s)

@@ -1,20 +1,29 @@
 """Confirmation before a redrive: how many dead letters it will move, where to, and which will stay."""
 
 from collections.abc import Iterable
+from functools import partial
 
 from aiohttp import web
 
+from cqs.errors import InvalidParameterValue
+from cqs.model.cutoff import Cutoff
 from cqs.model.limits import MOVE_RATE_MAX
+from cqs.model.message_filter import Filter
 from cqs.model.queue import Queue
-from cqs.service import counts
+from cqs.service import counts, matches
+from cqs.service.moves import tasks as move_tasks
 from cqs.service.moves.scope import preview
+from cqs.service.moves.targets import predict_staying
+from cqs.service.topics.recovery import list_subscribers
 
 from ..context import RequestContext
 from ..forms.confirmed import write_confirmed
 from ..forms.letter_filter import read_letter_filter
 from ..forms.parse import BadInput
 from ..forms.queue import to_arn
+from ..queries.dead_letters import find_former_sources
 from ..queries.moves import find_running, refresh_tasks
+from ..queries.topics import build_recovery
 
 NEEDED = {
     "all": ("StartMessageMoveTask",),
@@ -23,6 +32,7 @@ NEEDED = {
 }
 """The permissions that each kind of redrive needs on the dead-letter queue. Sending is checked for each target."""
 PAUSED_NAMED_MAX = 3
+_NONE = matches.Matches(0, 0, is_whole=True)
 
 
 async def confirm(context: RequestContext) -> web.StreamResponse:
@@ -32,8 +42,6 @@ async def confirm(context: RequestContext) -> web.StreamResponse:
     which = "matching" if wanted.is_filtering or context.query("which") == "matching" else "all"
     queue, *_ = [context.queue(one) for one in NEEDED[which]]
     target = find_target(context, queue, context.query("target").strip())
-    if target is None and wanted.source == "":
-        raise BadInput("These messages were sent directly, so they have no queue to return to. Fill in Redrive to.")
     await refresh_tasks(context)
     held, shown = await counts.count(engine, queue), await preview(engine, queue, wanted.to_filter())
     return context.page(
@@ -46,12 +54,31 @@ async def confirm(context: RequestContext) -> web.StreamResponse:
         held=held,
         running=await find_running(context, queue),
         matches=shown.matches,
+        staying=_NONE if target else await _count_staying(context, queue, wanted, shown.cutoff),
         stopped=shown.stopped,
         confirmed=write_confirmed(shown),
         pauses=describe_pauses(context, queue, list_targets(context, queue, target, wanted.source)),
         rate_max=MOVE_RATE_MAX,
-        back=context.links.queue(queue, "dead-letters", **wanted.write()),
+        back=context.links.queue(queue, context.find_letters_page(queue), **wanted.write()),
     )
+
+
+async def _count_staying(context: RequestContext, queue: Queue, wanted: Filter, cutoff: Cutoff) -> matches.Matches:
+    """Counts the matches that a redrive without a target would leave."""
+    engine = context.console.engine
+    subscribers = await list_subscribers(engine, queue, partial(build_recovery, context))
+    is_staying = predict_staying(engine, queue, await limit_targets(context, queue), subscribers)
+    return await matches.count(engine, queue, lambda one: wanted.matches(one) and is_staying(one), wanted, cutoff)
+
+
+async def limit_targets(context: RequestContext, queue: Queue) -> frozenset[str] | None:
+    """Returns the ARNs of the queues to which the viewer may return messages, or None if that is every queue."""
+    engine = context.console.engine
+    if move_tasks.limit_targets(engine, queue, context.authorize) is None:
+        return None
+    former = filter(None, map(engine.registry.of_arn, await find_former_sources(engine, queue)))
+    origins = [*engine.registry.list_origins(queue), *former]
+    return frozenset(one.arn for one in origins if context.may_on_queue("SendMessage", one))
 
 
 def find_target(context: RequestContext, queue: Queue, name: str) -> Queue | None:
@@ -64,6 +91,10 @@ def find_target(context: RequestContext, queue: Queue, name: str) -> Queue | Non
     context.queue_named(target.key, "SendMessage")
     if target.key == queue.key:
         raise BadInput("Redrive to: that is the queue itself.", "target")
+    try:
+        move_tasks.check_target(context.console.engine, queue, target.arn)
+    except InvalidParameterValue as error:
+        raise BadInput(f"Redrive to: {error.text[0].lower()}{error.text[1:]}", "target") from error
     return target
 
 

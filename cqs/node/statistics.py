@@ -79,10 +79,11 @@ class Totals(NamedTuple):
 
 def compute_totals(engine: Engine) -> Totals:
     """Adds up the queues that users can list. Those that hold the copies of topics are shown with their
-    subscriptions."""
+    subscriptions. The messages of archives wait for nobody, so they do not count."""
     hidden = {queue.uid for account in INTERNAL_ACCOUNTS for queue in engine.registry.of_account(account)}
     waiting = len(engine.waiters) - sum(map(engine.waiters.count, hidden))
-    return Totals(len(engine.registry) - len(hidden), engine.metrics.depths.totals(without=hidden), waiting)
+    depth = engine.metrics.depths.totals(without=hidden | {one.uid for one in engine.metrics.depths.list_archives()})
+    return Totals(len(engine.registry) - len(hidden), depth, waiting)
 
 
 def build_loops(engine: Engine, failure_finder: FailureFinder) -> list[Loop]:

@@ -191,7 +191,7 @@ async def test_a_message_that_was_sent_to_the_dead_letter_queue_says_so(desk: De
     await desk.bench.send(dead, "by hand")
 
     message = (await there(desk, dead))[-1].message
-    assert explain(message) == "It was sent directly to this queue."
+    assert explain(desk.bench.engine, dead, message) == "It was sent directly to this queue."
 
 
 async def test_letters_are_told_apart_by_the_error_that_they_tell_of(desk: Desk, dead: Queue) -> None:

@@ -94,7 +94,7 @@ async def test_redrive_of_all_is_counted_first_with_what_stays(desk, dead):
 
     asked = await desk.post(f"{DEAD}/redrive", preview="all", rate="3")
 
-    assert "8 messages will be moved" in asked.words
+    assert "7 messages will be moved" in asked.words and "1 message will stay" in asked.words
     assert "4 in flight" in asked.words
     assert 'name="rate" type="text" value="3"' in asked.text
     assert not desk.bench.engine.moves.active()

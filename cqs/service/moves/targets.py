@@ -1,6 +1,6 @@
 """Finds the queue to which a move task sends each message, and keeps track of the messages that must stay."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from cqs.errors import SqsError
 from cqs.model.message import Message
@@ -54,7 +54,9 @@ class Targets:
         if message.group not in self._stuck_groups:
             try:
                 if owner is None:
-                    return _check_target(task, source, target, message), message
+                    return _check_target(
+                        source, target, task.target_arn or message.source_arn, task.allowed_arns
+                    ), message
                 return _restore(engine, owner, target, message)
             except _Refused as refusal:
                 if not self.stayed:
@@ -66,14 +68,35 @@ class Targets:
         return None
 
 
-def _check_target(task: MoveTask, source: Queue, target: Queue | None, message: Message) -> Queue:
-    arn = task.target_arn or message.source_arn or ""
-    name = arn.rpartition(":")[2]
+def predict_staying(
+    engine: Engine, source: Queue, allowed_arns: frozenset[str] | None, subscribers: Sequence[Subscriber]
+) -> Callable[[Message], bool]:
+    """Returns a function that tells whether a task without a target would leave a message for lack of a queue to
+    return it to. It must get the messages in their order, and takes every copy of a subscriber for one that returns."""
+    stuck_groups: set[str | None] = set()
+
+    def is_staying(message: Message) -> bool:
+        try:
+            if not (subscribers and find_owner(subscribers, source, message)):
+                _check_target(
+                    source, engine.registry.of_arn(message.source_arn or ""), message.source_arn, allowed_arns
+                )
+        except _Refused:
+            if source.settings.is_fifo:
+                stuck_groups.add(message.group)
+            return True
+        return message.group in stuck_groups
+
+    return is_staying
+
+
+def _check_target(source: Queue, target: Queue | None, arn: str | None, allowed_arns: frozenset[str] | None) -> Queue:
+    name = (arn or "").rpartition(":")[2]
     if not arn:
         raise _Refused(NO_SOURCE, f"was sent directly to {source.name}, so it has no queue to return to")
     if target is None or target.key == source.key or target.settings.is_fifo != source.settings.is_fifo:
         raise _Refused(NO_QUEUE, f"belongs in {name}, which does not exist or can't take it")
-    if task.allowed_arns is not None and target.arn not in task.allowed_arns:
+    if allowed_arns is not None and target.arn not in allowed_arns:
         raise _Refused("AccessDenied", f"came from {name}, to which this task may not send")
     return target
 

@@ -118,7 +118,7 @@ async def start(
         raise InvalidParameterValue(f"{NO_DEAD_LETTER_QUEUE}.")
     if target_arn:
         await engine.coherence.registry_sync.load_by_arn(target_arn)
-        _check_target(engine, source, target_arn)
+        check_target(engine, source, target_arn)
     if not 0 <= rate_max <= limits.MOVE_RATE_MAX:
         raise refuse_number("MaxNumberOfMessagesPerSecond", limits.MOVE_RATE_MAX)
     if len(msgspec.json.encode(wanted)) > FILTER_BYTES_MAX:
@@ -223,7 +223,8 @@ def _source(engine: Engine, arn: str) -> Queue:
     return _queue(engine, arn, "SourceArn")
 
 
-def _check_target(engine: Engine, source: Queue, arn: str) -> None:
+def check_target(engine: Engine, source: Queue, arn: str) -> None:
+    """Raises InvalidParameterValue or ResourceNotFound unless a task may move the source's messages to this ARN."""
     named = name_of_arn(arn)
     if named is not None and named.account != source.account and ACCOUNT_ID.fullmatch(named.account):
         raise InvalidParameterValue("The source queue and the destination queue must belong to the same account.")

@@ -82,6 +82,10 @@ class Depths:
         """Returns the queues that hold messages, in no order."""
         return list(self._held.values())
 
+    def list_archives(self) -> list[Depth]:
+        """Returns the archives that hold messages, in no order."""
+        return [one for one in self._held.values() if one.is_archive]
+
     def keep_only(self, uids: Collection[int]) -> None:
         """Forgets deleted queues."""
         for uid in [uid for uid in self._by_uid if uid not in uids]:
