@@ -67,6 +67,7 @@ from .views import (
     topics,
     users,
     workers,
+    consumers,
 )
 from .views.redrive import confirm as confirm_redrive
 
@@ -159,6 +160,7 @@ ROUTES: tuple[Page | Action, ...] = (
     Action(_QUEUE + "/tenant/pause", manage_tenants.set_paused, "SetTenant"),
     Page(_QUEUE + "/tenant/purge", tenants.confirm_purge, "PurgeZone"),
     Action(_QUEUE + "/tenant/purge", manage_tenants.purge, "PurgeZone"),
+    Page(_QUEUE + "/consumers", consumers.show),
     Page(_QUEUE + "/workers", workers.show, reads_messages=True),
     Page(_QUEUE + "/messages", messages.show, reads_messages=True),
     Page(_QUEUE + "/messages.csv", message_tables.download_csv, reads_messages=True),

@@ -28,6 +28,7 @@ from cqs.util.finding import Level
 from ..context import RequestContext
 from ..render.formats import counted, cut, duration, number, percent
 from ..state.probes import LocatedNode
+from .consumers import find_consumer_problems
 from .flow import describe_holds
 from .lasting import GROWTH_MAX, LASTING_MINUTES, RECENT_MINUTES, count_recent, is_old, measure_growth
 from .queue_list import get_counts, get_ring
@@ -85,6 +86,9 @@ def find_alarms(context: RequestContext, problem: str, of_cluster: Sequence[Alar
     found += _pauses(context, context.console.engine.registry.of_account(context.account))
     found += _stalls_and_losses(context, lambda name: name.account == context.account)
     found += _failing_messages(context, lambda name: name.account == context.account)
+    consumers = context.console.engine.metrics.consumers
+    troubled = map(context.console.engine.registry.of_uid, consumers.unpolled.keys() | consumers.not_deleting.keys())
+    found += _consumer_alarms(context, [queue for queue in troubled if queue and queue.account == context.account])
     return sorted(found)
 
 
@@ -111,6 +115,7 @@ def find_queue_alarms(context: RequestContext, queue: Queue) -> list[Alarm]:
     found += _failing_messages(context, lambda name: name == queue.key)
     found += _missing_archives(context, [queue])
     found += _pauses(context, [queue])
+    found += _consumer_alarms(context, [queue])
     found += find_early_expiries(context, queue)
     if trend := find_trend(context.console.engine, queue):
         found += find_trend_alarms(context, [(queue, trend)])
@@ -130,6 +135,13 @@ def _build_trend_alarm(context: RequestContext, queue: Queue, trend: Trend) -> A
     change = f"from {number(trend.first)} to {number(trend.last)} in {duration(1_000 * trend.span_s)}"
     text = f"{queue.name} {verb} {trend.describe()}: its ready messages went {change}."
     return Alarm(level, -1e12 - trend.per_minute, text, context.links.queue(queue), "Look")
+
+
+def _consumer_alarms(context: RequestContext, queues: Sequence[Queue]) -> Iterator[Alarm]:
+    """Yields an alarm for each queue that nobody polls, or whose consumers never delete."""
+    for queue in queues:
+        for text in find_consumer_problems(context, queue):
+            yield Alarm(WARNING, -2e13, text, context.links.queue(queue, "consumers"), "See the consumers")
 
 
 def _pauses(context: RequestContext, queues: Sequence[Queue]) -> Iterator[Alarm]:
@@ -383,7 +395,8 @@ def _queue_alarms(context: RequestContext, depth: Depth) -> Iterator[Alarm]:
     is_waiting = counts.head_ms is not None and context.now_ms - counts.head_ms > UNREAD_MS_MAX
     ring, is_paused = get_ring(context.console.engine, queue), queue.is_paused(context.now_ms)
     is_failing = queue.uid in context.console.engine.metrics.redeliveries.failing  # Its alarm explains the age.
-    should_drain = not (depth.is_dead_letter or is_paused or is_failing)
+    is_unpolled = queue.uid in context.console.engine.metrics.consumers.unpolled  # Likewise.
+    should_drain = not (depth.is_dead_letter or is_paused or is_failing or is_unpolled)
     if should_drain and is_old(ring, counts, context.now_ms):
         text = f"{queue.name}: its oldest message is {duration(age_ms)} old. {_explain_age(context, queue, counts)}"
         yield Alarm(WARNING, -float(age_ms), text, context.links.queue(queue), "Look")

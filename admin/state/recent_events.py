@@ -1,4 +1,4 @@
-"""Remembers recent events on this node, so that the console can show a message's history and a queue's receivers.
+"""Remembers recent events on this node, so that the console can show a message's history.
 Messages are identified by their addresses, which are their ids as numbers.
 
 A ring buffer holds the last CALLS_MAX calls, so a send or receive costs one append, however many messages it has. A
@@ -8,9 +8,9 @@ and what other nodes did, is in the event journal, if that is on.
     send of 3 ──► (at, "sent", queue, (a, b, c), "") ──┐
     receive   ──► (at, "received", queue, (a,), who) ──┴──► ring ──► history of a: sent, received, …
 
-Receivers are recorded separately: the last RECEIVERS_MAX of each queue, with when and how much they received. So are
-losses to retention, purges and deletions of queues, which the ring of a busy node would forget within seconds. Two
-rings of links lead from each publish to its copies, and between the addresses of each moved message.
+Losses to retention, purges and deletions of queues are recorded separately, since the ring of a busy node would forget
+them within seconds. Two rings of links lead from each publish to its copies, and between the addresses of each moved
+message.
 """
 
 from collections import OrderedDict, deque
@@ -37,18 +37,9 @@ ADDRESSES_MAX = 200_000
 """The most addresses that all calls in the ring may hold together. One import or expiry has hundreds."""
 LINKS_MAX = 50_000
 """The most links of each kind, which take up to 12 MB."""
-RECEIVERS_MAX = 32
 QUEUES_MAX = 2_000
 LOSS_KEPT_MS = 3_600_000
 _RECEIVES = (EventName.RECEIVED, EventName.FROM_STORE)
-
-
-class Receiver(NamedTuple):
-    """Says when a client last received from a queue on this node, and how many messages it has got."""
-
-    receiver_id: str
-    last_ms: int
-    messages: int
 
 
 class Loss(NamedTuple):
@@ -138,8 +129,6 @@ class RecentEvents(NullListener):
         """The purges and deletions of queues."""
         self._deleted: OrderedDict[int, Queue] = OrderedDict()
         self._calls_max, self._address_count = calls_max, 0
-        self._receivers: OrderedDict[int, dict[str, tuple[int, int]]] = OrderedDict()
-        """By queue and receiver: the other fields of `Receiver`."""
         self._losses: OrderedDict[int, Loss] = OrderedDict()
         """The expired messages by queue uid, with the latest loss last."""
 
@@ -158,11 +147,6 @@ class RecentEvents(NullListener):
         addresses = tuple([one.address for one in received])
         until_ms = 0 if first.is_pop else first.hidden_until_ms
         self._add(name, queue, addresses, receiver_id, until_ms, first.received_ms)
-        receivers = self._receivers.get(queue.uid) or self._begin_receivers(queue.uid)
-        _, before = receivers.pop(receiver_id, (0, 0))
-        receivers[receiver_id] = first.received_ms, before + len(addresses)
-        if len(receivers) > RECEIVERS_MAX:
-            del receivers[next(iter(receivers))]
 
     def given_back(self, queue: Queue, received: Sequence[Received]) -> None:
         self._add(EventName.GIVEN_BACK, queue, tuple([one.address for one in received]))
@@ -246,10 +230,6 @@ class RecentEvents(NullListener):
                     wanted.discard(address)
         return found
 
-    def receivers(self, queue: Queue) -> list[Receiver]:
-        """Returns the receivers of the queue, latest first."""
-        return [Receiver(who, *seen) for who, seen in reversed(self._receivers.get(queue.uid, {}).items())]
-
     def list_losses(self) -> dict[int, Loss]:
         """Returns the losses of the queues where messages have expired in the last LOSS_KEPT_MS, by uid."""
         since_ms = self._clock.now_ms() - LOSS_KEPT_MS
@@ -275,8 +255,3 @@ class RecentEvents(NullListener):
 
     def _add_end(self, name: EventName, queue: Queue) -> None:
         self._ends.append(_Call(self._clock.now_ms(), name, queue.account, queue.name, queue.uid, queue.generation))
-
-    def _begin_receivers(self, uid: int) -> dict[str, tuple[int, int]]:
-        if len(self._receivers) >= QUEUES_MAX:
-            self._receivers.popitem(last=False)
-        return self._receivers.setdefault(uid, {})

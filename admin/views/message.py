@@ -16,6 +16,7 @@ from cqs.service.peek import Peeked, find
 
 from ..context import RequestContext
 from ..exports import attachment
+from ..queries.consumers import find_last_consumer
 from ..queries.history import read_journal, read_recent
 from ..queries.home import read_home_status
 from ..render.bodies import KINDS, attribute_text, format_body
@@ -45,6 +46,7 @@ async def show(context: RequestContext) -> web.StreamResponse:
         found=found,
         message=message,
         holder=holders.get(message.address),
+        last_consumer=await find_last_consumer(context, queue, found),
         names=await context.names(),
         body=format_body(message.body, context.query("view")),
         envelope=envelope,

@@ -1,4 +1,4 @@
-"""A queue's page: depth, rates, shards, receivers, message groups and storage location."""
+"""A queue's page: depth, rates, shards, message groups and storage location."""
 
 from collections import Counter
 
@@ -79,8 +79,6 @@ async def show(context: RequestContext) -> web.StreamResponse:
         ),
         times=_read_times(context, queue),
         groups_max=GROUPS_SCANNED_MAX,
-        receivers=context.console.recent_events.receivers(queue),
-        names=await context.names(),
         waiting=engine.waiters.count(queue.uid),
         sources=engine.registry.sources(queue, "", SOURCES_MAX),
         source_topics=list_dead_letter_topics(context, queue, SOURCES_MAX),

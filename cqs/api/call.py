@@ -70,6 +70,8 @@ class Call(Context, gc=False):
     call_id: bytes = b""
     """The SDK's id for the call, if its retries are recognized."""
     attempt: int = 1
+    tally: Any = None
+    """The `Tally` of its consumer, once that has been looked up."""
 
     # Only for a receive.
     invocation: Invocation | None = None

@@ -9,7 +9,7 @@ import msgspec
 
 from cqs.api import urls
 from cqs.api.auth.access import Access
-from cqs.api.auth.authenticator import Proxies
+from cqs.api.auth.authenticator import Proxies, read_forwarded_for
 from cqs.api.producers import name_producer
 from cqs.api.queue_hints import explain_name, explain_url
 from cqs.api.request import Client, Head, Request, is_from_command
@@ -29,6 +29,7 @@ from cqs.service import queues
 from cqs.service.engine import Engine
 from cqs.service.queue_rules import FIFO_SUFFIX
 from cqs.telemetry.changes.log import Actor, Via
+from cqs.telemetry.metrics.consumers import USER_MAX, Consumer, Tally, read_agent
 from cqs.util.fair_semaphore import Permit
 
 _ACCOUNT = re.compile(r"[0-9]{12}")
@@ -161,6 +162,22 @@ class Context(msgspec.Struct, gc=False):
     def name_producer(self, queue: Queue) -> str:
         """Returns the sending client's name, by which a sharded queue chooses the shard; "" for any other queue."""
         return "" if queue.layout is None else name_producer(self.caller, self.request, self.head, self.proxies)
+
+    def find_tally(self, queue: Queue) -> Tally:
+        """Returns what counts this client's messages of the queue."""
+        consumers, caller, request = self.engine.metrics.consumers, self.caller, self.request
+        route = (read_forwarded_for(request, self.head) or b"") if self.proxies.is_any else b""
+        agent = self.head.get(b"user-agent", b"")
+        source = queue.uid, caller.sender_id, request.peer, route, agent
+        if (tally := consumers.by_source.get(source)) is None:
+            user = f"{caller.user} ({caller.subject})" if caller.subject else caller.user
+            if caller.account != queue.account:
+                user = f"{caller.account} {user}".rstrip()
+            address = self.proxies.source_ip(request, self.head) or request.peer
+            consumer = Consumer(user[:USER_MAX], address, *read_agent(agent))
+            tally = consumers.admit(queue.uid, consumer, self.engine.clock.monotonic_s())
+            consumers.remember(source, len(route) + len(agent) + len(user), tally)
+        return tally
 
     def queue_url(self, queue: Queue) -> str:
         """Returns the queue's URL for this client."""

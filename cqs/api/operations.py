@@ -15,6 +15,7 @@ import msgspec
 
 from cqs.api.actions import (
     cluster,
+    consumers,
     elasticmq,
     exports,
     extensions,
@@ -199,6 +200,7 @@ EXTENSIONS: tuple[Operation, ...] = (
     define(pause.resume_queue),
     define(pools.purge_zone),
     define(shards.describe_shards),
+    define(consumers.list_consumers),
     define(kept.peek_kept_copies),
     define(kept.redrive_subscription),
     define(kept.purge_kept_copies),

@@ -36,6 +36,7 @@ SECTIONS = {
         "receive": ("messages.receive", "Receive messages."),
         "peek": ("messages.peek", "Show messages without receiving them."),
         "delete": ("queues.delete", "Delete received messages, or a queue."),
+        "consumers": ("queues.consumers", "Show who polls a queue, and what each receives and deletes."),
         "pause": ("queues.pause", "Stop a queue from delivering messages."),
         "resume": ("queues.resume", "Let a paused queue deliver again."),
         "purge": ("queues.purge", "Delete all messages of a queue."),

@@ -20,6 +20,7 @@ from cqs.model.queue import is_fifo_url, name_of_arn
 from cqs.shapes import (
     batches,
     cluster,
+    consumers,
     extensions,
     history,
     identities,
@@ -315,6 +316,7 @@ class Actions(BatchCaller):
     change_leases = _derive(pools.ChangeLeasesRequest, pools.ChangeLeasesResult)
     cancel_messages = _derive(pools.CancelMessagesRequest, pools.CancelMessagesResult)
     list_tenants = _derive(pools.ListTenantsRequest, pools.ListTenantsResult)
+    list_consumers = _derive(consumers.ListConsumersRequest, consumers.ListConsumersResult)
     describe_shards = _derive(shards.DescribeShardsRequest, shards.DescribeShardsResult)
     list_zones = _derive(pools.ListZonesRequest, pools.ListZonesResult)
     pause_queue = _derive(pause.PauseQueueRequest, pause.PauseQueueResult)

@@ -163,6 +163,7 @@ class Client:
     change_leases = _block(Actions.change_leases)
     cancel_messages = _block(Actions.cancel_messages)
     list_tenants = _block(Actions.list_tenants)
+    list_consumers = _block(Actions.list_consumers)
     describe_shards = _block(Actions.describe_shards)
     list_zones = _block(Actions.list_zones)
     pause_queue = _block(Actions.pause_queue)

@@ -125,6 +125,7 @@ PurgeZone           own                          queue        operator      no  
 PauseQueue          own+SetQueueAttributes       queue        operator      no    urgent logged  no     always   none  none  SetQueueAttributes
 ResumeQueue         own+SetQueueAttributes       queue        operator      no    urgent logged  no     always   none  none  SetQueueAttributes
 DescribeShards      own                          queue        read_only     no    size   read    no     always   none  none  GetQueueAttributes
+ListConsumers       own                          queue        read_only     no    size   read    no     always   none  none  GetQueueAttributes
 PeekKeptCopies      own                          subscription read_only     no    page   read    no     always   none  none  Subscribe
 RedriveSubscription own                          subscription operator      no    size   logged  no     never    none  none  Subscribe+Publish
 PurgeKeptCopies     own                          subscription operator      no    size   logged  no     never    none  none  Subscribe+Unsubscribe

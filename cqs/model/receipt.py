@@ -47,6 +47,11 @@ def read_received_ms(handle: str) -> int:
     return int.from_bytes(a2b_base64(handle)[-_MAC_BYTES - 6 : -_MAC_BYTES])
 
 
+def read_address(handle: str) -> int:
+    """Returns the address in a handle that this process has written, without verifying it."""
+    return int.from_bytes(a2b_base64(handle)[:16])
+
+
 class Receipt(msgspec.Struct, frozen=True, gc=False):
     """Identifies one receive of one message. A receipt handle is its authenticated text."""
 

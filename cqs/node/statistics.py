@@ -21,10 +21,10 @@ nodes may send without marking their queues as active.
 import asyncio
 import math
 from collections import deque
-from collections.abc import Coroutine, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import islice
-from operator import length_hint
+from operator import add, length_hint
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -40,6 +40,7 @@ from cqs.model.sharding.shard import shard_of
 from cqs.model.topic import INTERNAL_ACCOUNTS
 from cqs.node import dead_letter_queues, kept_counts, largest_tenants, stalls
 from cqs.node.ages import AgeFinder
+from cqs.node.consumer_watch import ConsumerWatch
 from cqs.node.failing import FailureFinder
 from cqs.service.counts import add_counts, complete_age
 from cqs.service.engine import Engine
@@ -88,12 +89,14 @@ def compute_totals(engine: Engine) -> Totals:
 
 def build_loops(engine: Engine, failure_finder: FailureFinder) -> list[Loop]:
     """Returns the loops that take samples, measure the event loop's lag, look for stalled queues and for old or
-    failing messages, count kept copies, rank tenants and find the dead-letter queues of subscriptions."""
+    failing messages, watch consumers, count kept copies, rank tenants and find the dead-letter queues of
+    subscriptions."""
     return [
         Sampler(engine).build_loop(),
         _build_lag_probe(engine),
         stalls.build_loop(engine),
         failure_finder.build_loop(),
+        ConsumerWatch(engine).build_loop(),
         kept_counts.build_loop(engine),
         dead_letter_queues.build_loop(engine),
         largest_tenants.build_loop(engine, partial(_reports_depths, engine)),
@@ -349,7 +352,9 @@ async def snapshot(engine: Engine, *, is_public: bool = False) -> Snapshot:
         d.CACHE_MEMORY: {(name,): server.memory_ratio for name, server in router.servers.items()} if router else {},
         d.TROUBLE: {(reason,): 1 for reason in troubles},
         d.QUEUE_STALLED: _measure_stalls(engine),
-        d.QUEUE_FAILING: _count_failing(engine),
+        d.QUEUE_FAILING: _label(engine, {uid: len(one) for uid, one in metrics.redeliveries.failing.items()}),
+        d.QUEUE_UNPOLLED: _label(engine, metrics.consumers.unpolled, max),
+        d.QUEUE_NOT_DELETING: _label(engine, {uid: len(one) for uid, one in metrics.consumers.not_deleting.items()}),
         d.QUEUE_DAMAGED: _count_damaged(engine),
     }
     if depths is not None:
@@ -384,17 +389,19 @@ def _measure_stalls(engine: Engine) -> dict[tuple[str, ...], float]:
     }
 
 
-def _count_failing(engine: Engine) -> dict[tuple[str, ...], float]:
-    """Counts each queue's failing messages. Of the queues without series of their own, those that were found first are
-    named, and the rest are `_other`."""
+def _label(
+    engine: Engine, values: Mapping[int, float], combine: Callable[[float, float], float] = add
+) -> dict[tuple[str, ...], float]:
+    """Labels the values of troubled queues, which are by uid. Of the queues without series of their own, the first are
+    named, and the rest are combined as `_other`."""
     counts: dict[tuple[str, ...], float] = {}
     unplaced = 0
-    for uid, failing in engine.metrics.redeliveries.failing.items():
+    for uid, value in values.items():
         if queue := engine.registry.of_uid(uid):
             is_placed = engine.metrics.queues.get(queue.key) is not None
             unplaced += not is_placed
             labels = (queue.account, queue.name) if is_placed or unplaced <= FAILING_SERIES_MAX else ("", OTHER)
-            counts[labels] = counts.get(labels, 0) + len(failing)
+            counts[labels] = combine(counts.get(labels, 0), value)
     return counts
 
 

@@ -12,6 +12,7 @@ from cqs.cache.long_poll import Waiters
 from cqs.cache.wakeups import LocalWakeups, Wakeups
 from cqs.cluster.cluster import Cluster, build_standalone
 from cqs.cluster.exclusion import fence_private
+from cqs.cluster.inquiries import Inquiries
 from cqs.cluster.worker_rpc import SingleWorker, WorkerRpc
 from cqs.coherence.build import Coherence
 from cqs.coherence.registry import Registry
@@ -117,6 +118,8 @@ class Engine:
     """Counts the calls of consumers for the journal, if that records them."""
     intent_log: IntentLog | None = None
     """Keeps an intent for each write that adds or ends messages. It is the journal, if there is one."""
+    consumer_inquiries: Inquiries = field(init=False)
+    """Asks the other nodes for their consumers."""
     meter: LoadMeter = field(init=False)
     tallies: Callable[[int], Tally] = field(init=False)
     moves: MoveTable = field(init=False, default_factory=MoveTable)
@@ -128,6 +131,7 @@ class Engine:
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "cache", fence_private(self.cache, self.cluster.membership.exclusion))
+        object.__setattr__(self, "consumer_inquiries", Inquiries(self.cluster, self.background, "consumers"))
         shared = Shared(
             clock=self.clock,
             rng=self.rng,

@@ -321,7 +321,27 @@ groups:
           summary: "{{ $labels.queue }} holds {{ $value }} damaged messages"
           description: "They can't be delivered, and in a FIFO queue their groups wait. A disk may be failing."
           runbook: docs/guides/alerts.md#cqsmessagesdamaged
-      # The server has already waited for these two to last.
+      # The server has already waited for these four to last.
+      - alert: CqsNobodyPolls
+        expr: >-
+          max by (account, queue) (cqs_unpolled_seconds) > 0
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Messages wait in {{ $labels.queue }}, and nobody polls"
+          description: "The queue has had consumers, but none has asked for messages for at least 3 minutes."
+          runbook: docs/guides/alerts.md#cqsnobodypolls
+      - alert: CqsConsumerNeverDeletes
+        expr: >-
+          max by (account, queue) (cqs_consumers_not_deleting) > 0
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A consumer of {{ $labels.queue }} receives and never deletes"
+          description: "`cqs consumers {{ $labels.queue }}` shows its host and its application."
+          runbook: docs/guides/alerts.md#cqsconsumerneverdeletes
       - alert: CqsConsumersFail
         expr: >-
           max by (account, queue) (cqs_messages_failing{queue!~".+[.]fifo"}) > 0

@@ -29,6 +29,8 @@ LASTING, RECENT = f"{lasting.LASTING_MINUTES}m", f"{lasting.RECENT_MINUTES}m"
 THRESHOLDS = {
     "CqsQueueStalled": ["(cqs_stalled_seconds) > 0"],
     "CqsMessagesDamaged": ["(cqs_messages_damaged) > 0"],
+    "CqsNobodyPolls": ["(cqs_unpolled_seconds) > 0", "for: 0m"],
+    "CqsConsumerNeverDeletes": ["(cqs_consumers_not_deleting) > 0", "for: 0m"],
     "CqsConsumersFail": ['(cqs_messages_failing{queue!~".+[.]fifo"}) > 0', "for: 0m"],
     "CqsGroupsBlocked": ['(cqs_messages_failing{queue=~".+[.]fifo"}) > 0', "for: 0m"],
     "CqsPauseForgotten": [f"> {alarms.PAUSED_RETENTION_SHARE_MAX} * cqs_retention_seconds"],

@@ -2,22 +2,18 @@
 
 import json
 import re
-import subprocess
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any
 from urllib.error import URLError
-from urllib.parse import urlencode
 from urllib.request import urlopen
 
 import pytest
 
-from deploy.cluster.ports import free_ports
 from tests.integration.certificates import make_certificate, tls_flags
-from tests.integration.process import ROOT, Served, serving
+from tests.integration.process import Served, serving
+from tests.integration.prometheus import Prometheus, prometheus
 from tests.support.needs import needs
 from tests.support.waiting import wait_until
 from tests.unit.deploy.monitoring import FIRST_SCREEN, LINES_MAX, PANELS
@@ -25,55 +21,6 @@ from tests.unit.deploy.monitoring import FIRST_SCREEN, LINES_MAX, PANELS
 pytestmark = pytest.mark.slow
 
 WAIT_S_MAX = 120.0
-FOLDER = ROOT / "deploy" / "prometheus"
-
-
-class Prometheus:
-    """The HTTP API of Prometheus."""
-
-    def __init__(self, port: int) -> None:
-        self._base = f"http://127.0.0.1:{port}/api/v1/"
-
-    def ask(self, path: str, **query: str) -> Any:
-        with urlopen(f"{self._base}{path}?{urlencode(query)}", timeout=60) as answer:
-            return json.loads(answer.read())["data"]
-
-    def values(self, query: str) -> dict[str, float]:
-        """Returns values by the label `queue`; "" = no label."""
-        result = self.ask("query", query=query)["result"]
-        return {one["metric"].get("queue", ""): float(one["value"][1]) for one in result}
-
-
-@contextmanager
-def prometheus(folder: Path, endpoint: str, *, is_hurried: bool = False) -> Iterator[Prometheus]:
-    """The shipped configuration with another target and a shorter interval; for HTTPS, with its lines for TLS.
-    If `is_hurried`, alerts are pending for two seconds only."""
-    config = (FOLDER / "prometheus.yml").read_text()
-    assert "127.0.0.1:9324" in config
-    scheme, _, target = endpoint.partition("://")
-    config = config.replace("127.0.0.1:9324", target).replace("15s", "1s")
-    if scheme == "https":
-        config = re.sub(r"# (?= *\w+:)", "", config).replace("cqs.example.com", "localhost")
-    (folder / "prometheus.yml").write_text(config)
-    (folder / "metrics.token").write_text("token")
-    alerts = (FOLDER / "alerts.yml").read_text()
-    (folder / "alerts.yml").write_text(re.sub(r"\bfor: \d+m", "for: 2s", alerts) if is_hurried else alerts)
-    (port,) = free_ports(["127.0.0.1"], 1)
-    process = subprocess.Popen(
-        [
-            "prometheus",
-            f"--config.file={folder}/prometheus.yml",
-            f"--storage.tsdb.path={folder}/data",
-            f"--web.listen-address=127.0.0.1:{port}",
-        ],
-        stdout=subprocess.DEVNULL,
-        stderr=subprocess.DEVNULL,
-    )
-    try:
-        yield Prometheus(port)
-    finally:
-        process.terminate()
-        process.wait(timeout=60)
 
 
 eventually = partial(wait_until, within_s=WAIT_S_MAX, ignoring=(URLError, ConnectionError, TimeoutError), pause_s=0.2)

@@ -49,14 +49,24 @@ async def change_leases(context: Context, request: shapes.ChangeLeasesRequest) -
     if consumers := context.engine.consumers:
         consumers.count(queue, "ChangeLeases", len(request.entries))
     successful = []
-    for entry, result in zip(entries, await leases.change(context.engine, queue, changes), strict=True):
+    for entry, change, result in zip(entries, changes, await leases.change(context.engine, queue, changes), strict=True):
         if isinstance(result, SqsError):
             failed.append(parameters.failed_entry(entry.id, result))
         elif result is leases.Result.LOST:
             failed.append(parameters.failed_entry(entry.id, ReceiptHandleExpired(entry.receipt_handle, _LOST)))
         else:
             successful.append(shapes.ChangeLeasesResultEntry(id=entry.id))
+            _count_change(context, queue, entry.receipt_handle, change.kind)
     return shapes.ChangeLeasesResult(successful=successful, failed=failed)
+
+
+def _count_change(context: Context, queue: Queue, handle: str, kind: leases.Kind) -> None:
+    """Counts a completed job as a delete. A worker that retries or gives up on a job has not failed to delete it."""
+    holders = context.engine.metrics.consumers.by_handle
+    if kind is leases.Kind.COMPLETE:
+        (holders.pop(handle, None) or context.find_tally(queue)).deleted += 1
+    elif kind is not leases.Kind.EXTEND:
+        (holders.get(handle) or context.find_tally(queue)).settled += 1
 
 
 async def cancel_messages(context: Context, request: shapes.CancelMessagesRequest) -> shapes.CancelMessagesResult:

@@ -106,7 +106,7 @@ class Proxies:
 
     def source_ip(self, request: Request, head: Head) -> str | None:
         """Returns the client's address, None when it is unknown."""
-        route = _forwarded_for(request, head) or b""
+        route = read_forwarded_for(request, head) or b""
         source = find_client(request.peer, route.decode("latin-1"), self._networks)
         return None if source is None else str(source)
 
@@ -176,7 +176,7 @@ class SignedAccess:
     def _find_circumstances(self, base: Caller, request: Request, head: Head, now_ms: int) -> Caller:
         at_s = now_ms // 1_000
         self._decisions.advance(at_s)
-        forwarded = (_forwarded_for(request, head), head.get(_SCHEME)) if self._proxies.is_any else ()
+        forwarded = (read_forwarded_for(request, head), head.get(_SCHEME)) if self._proxies.is_any else ()
         route = base.key_id, request.peer, request.is_secure, head.get(b"user-agent"), head.get(b"referer"), forwarded
         caller = self._decisions.caller(base, route)
         if caller is None:
@@ -240,7 +240,7 @@ def build_access(
     return kind(verifier, credentials, issuers or Issuers((), clock), clock, Proxies(proxies), default_account)
 
 
-def _forwarded_for(request: Request, head: Head) -> bytes | None:
+def read_forwarded_for(request: Request, head: Head) -> bytes | None:
     """Returns the addresses in X-Forwarded-For, in order. Each proxy may append a header line of its own to those
     before."""
     lines = [value for name, value in request.headers if name.lower() == _FORWARDED_FOR]

@@ -1,7 +1,7 @@
 """Serves DeleteMessage and DeleteMessageBatch."""
 
-from itertools import islice
-from operator import attrgetter
+from itertools import compress, islice
+from operator import attrgetter, not_
 
 from cqs.api.actions import parameters
 from cqs.api.call import Call, Group, Outcome, Verb
@@ -9,6 +9,7 @@ from cqs.errors import SqsError
 from cqs.model.queue import Queue
 from cqs.service import delete
 from cqs.shapes.batches import DeleteMessageBatchResult, DeleteMessageBatchResultEntry
+from cqs.telemetry.metrics.consumers import Tally
 
 
 def divide(queue: Queue, calls: list[Call]) -> list[Group[Queue]]:
@@ -29,16 +30,32 @@ async def serve(groups: list[Group[Queue]]) -> list[Outcome]:
                 engine.consumers.count(group.target, call.action, len(call.given.entries) if is_batch else 1)
     results = iter(await delete.delete_all(engine, parts) if parts else ())
     outcomes: list[Outcome] = []
-    for calls in [group.calls for group in groups if group.calls]:
+    take_holder = engine.metrics.consumers.by_handle.pop
+    for group in groups:
+        if not (calls := group.calls):
+            continue
         result = next(results)
         if not isinstance(result, list):
             outcomes += [result] * len(calls)
         elif calls[0].action == "DeleteMessage":
             outcomes += result
+            for call in calls if not any(result) else compress(calls, map(not_, result)):
+                (take_holder(call.given.receipt_handle, None) or _find_deleter(call, group.target)).deleted += 1
         else:
-            errors = iter(result)
-            outcomes += [_to_batch_result(call, list(islice(errors, len(call.given.entries)))) for call in calls]
+            left = iter(result)
+            for call in calls:
+                errors = list(islice(left, len(call.given.entries)))
+                outcomes.append(_to_batch_result(call, errors))
+                for entry in compress(call.given.entries, map(not_, errors)):
+                    (take_holder(entry.receipt_handle, None) or _find_deleter(call, group.target)).deleted += 1
     return outcomes
+
+
+def _find_deleter(call: Call, queue: Queue) -> Tally:
+    """Returns the tally for the delete of a message that this node is not known to have delivered."""
+    tally: Tally = call.tally or call.find_tally(queue)
+    call.tally = tally
+    return tally
 
 
 def _list_batch_handles(group: Group[Queue]) -> list[str]:

@@ -25,6 +25,7 @@ from cqs.model.queue import Queue
 from cqs.service import held_back, receive
 from cqs.service.receive import Delivery, ReceiveRequest
 from cqs.shapes.messages import HeldBackResult, Message, ReceiveMessageRequest, ReceiveMessageResult
+from cqs.telemetry.metrics.consumers import HANDLES_MAX
 
 _NOTHING = ReceiveMessageResult(messages=[])
 _NO_ATTRIBUTES: dict[str, Any] = {}
@@ -79,18 +80,26 @@ async def serve(groups: list[Group[Queue]]) -> Sequence[Outcome]:
     except Exception as error:  # It must not fail the calls that have been resumed.
         return [PARKED if share is None else error for share in found]
     outcomes: list[Outcome] = []
-    end = 0
+    end, holders = 0, engine.metrics.consumers.by_handle
     for share in found:
         call = calls[len(outcomes)]
         if not isinstance(share, list):
             outcomes.append(share or PARKED)
         elif share:
             start, end, call.deliveries = end, end + len(share), share
+            call.tally.received += end - start
+            for one in share:
+                if one.received.is_pop:
+                    call.tally.deleted += 1
+                else:
+                    holders[one.handle] = call.tally
             if engine.consumers is not None:
                 _count(call, queue, is_empty=False)
             outcomes.append(ReceiveMessageResult(messages=messages[start:end]))
         else:
             outcomes.append(_end_empty(call, queue))
+    if len(holders) > HANDLES_MAX:
+        engine.metrics.consumers.drop_old_handles()
     return outcomes
 
 
@@ -119,11 +128,14 @@ def _parse(call: Call, queue: Queue) -> ReceiveRequest:
 def _prepare(group: Group[Queue]) -> bool:
     """Ends the receives whose clients are gone, and gives the others what they need to be resumed. Returns
     whether any is left."""
-    now_s = group.calls[0].engine.clock.monotonic_s()
+    now_s, head, peer = group.calls[0].engine.clock.monotonic_s(), None, ""
     for call in group.calls:
         call.target = group.target
         if call.polled_s is None:
-            call.polled_s = now_s
+            if call.head is not head or call.request.peer != peer:
+                head, peer, tally = call.head, call.request.peer, call.find_tally(group.target)
+                tally.polled_s = now_s
+            call.polled_s, call.tally = now_s, tally
         if not call.client.is_client_there():
             group.end(call, _NOTHING)
     return bool(group.calls)

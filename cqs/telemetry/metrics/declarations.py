@@ -249,6 +249,20 @@ QUEUE_STALLED = _declare(
     "queues).",
     labels=QUEUE_LABELS,
 )
+QUEUE_UNPOLLED = _declare(
+    "cqs_unpolled_seconds",
+    Kind.GAUGE,
+    "For how long messages have waited while nobody polls, once that is 3 minutes (only queues that have had a "
+    "consumer). If queue_series is used up, 20 more queues still get this series.",
+    labels=QUEUE_LABELS,
+)
+QUEUE_NOT_DELETING = _declare(
+    "cqs_consumers_not_deleting",
+    Kind.GAUGE,
+    "Consumers that have received messages for 3 minutes and deleted none (only queues that have any). If queue_series "
+    "is used up, 20 more queues still get this series.",
+    labels=QUEUE_LABELS,
+)
 QUEUE_FAILING = _declare(
     "cqs_messages_failing",
     Kind.GAUGE,

@@ -16,6 +16,7 @@ import msgspec
 from cqs.model.topic import TopicName
 from cqs.store.interface import StoreReport
 from cqs.telemetry.metrics.calls import Calls, Commits
+from cqs.telemetry.metrics.consumers import Consumers
 from cqs.telemetry.metrics.declarations import (
     CACHE_SECONDS,
     DUE_LAG,
@@ -71,6 +72,7 @@ class NodeMetrics:
         """Returns the problems that /ready lists. It is called in the loop."""
         self.list_public_troubles: Callable[[], Sequence[str]] = tuple
         """Returns the same problems in words that any caller may see."""
+        self.consumers = Consumers()
         self.unserved = UnservedQueues()
         self.history_sizes: Mapping[TopicName, tuple[int, int]] = {}
         """The messages and bytes in each topic's history, as the leader last counted them."""

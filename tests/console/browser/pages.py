@@ -31,6 +31,7 @@ MORE = (
     f"/q/{ACCOUNT}/jobs",
     f"/q/{ACCOUNT}/jobs/tenants",
     f"/q/{ACCOUNT}/jobs/workers",
+    f"/q/{ACCOUNT}/jobs/consumers",
     f"/q/{ACCOUNT}/jobs/tenant?tenant=acme",
     f"/q/{ACCOUNT}/jobs/tenant/purge?tenant=acme",
     f"/q/{ACCOUNT}/jobs/pause",

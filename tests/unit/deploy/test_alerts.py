@@ -283,6 +283,14 @@ CASES = {
         },
         {0: [], 1: [ORDERS], 60: [ORDERS], 61: []},
     ),
+    "CqsNobodyPolls": Case(
+        {f'cqs_unpolled_seconds{{{ORDERS}, instance="{node}"}}': "_ 180+60x4 stale" for node in "ab"},
+        {0: [], 1: [ORDERS], 5: [ORDERS], 6: []},
+    ),
+    "CqsConsumerNeverDeletes": Case(
+        {f'cqs_consumers_not_deleting{{{ORDERS}, instance="{node}"}}': "_ 1x4 stale" for node in "ab"},
+        {0: [], 1: [ORDERS], 5: [ORDERS], 6: []},
+    ),
     "CqsConsumersFail": Case(FAILING, {0: [], 1: [ORDERS], 20: [ORDERS], 21: []}),
     "CqsGroupsBlocked": Case(FAILING, {4: [], 5: [FIFO], 14: [FIFO], 15: []}),
     "CqsMessagesDamaged": Case(

@@ -1,0 +1,39 @@
+"""The consumers of a queue in the browser, with an unchanged SDK."""
+
+import boto3
+import pytest
+from botocore.config import Config
+from playwright.sync_api import expect
+
+from tests.console.browser.eye import NARROW
+from tests.console.browser.world import ACCOUNT, make_queue
+from tests.support.needs import needs
+
+pytestmark = [needs("chromium", "npm"), pytest.mark.extended]
+
+
+def test_the_tab_tells_two_releases_apart_and_a_message_names_its_holder(server, sqs, look, axe):
+    url, eye = make_queue(sqs, "invoices", VisibilityTimeout=600), look()
+    keys = {"aws_access_key_id": ACCOUNT, "aws_secret_access_key": "any"}
+    for name in ("billing-1.9", "billing-2.0"):
+        own = boto3.client("sqs", "us-east-1", endpoint_url=server.url, config=Config(user_agent_appid=name), **keys)
+        sqs.send_message(QueueUrl=url, MessageBody="job")
+        (message,) = own.receive_message(QueueUrl=url)["Messages"]
+        if name == "billing-1.9":
+            own.delete_message(QueueUrl=url, ReceiptHandle=message["ReceiptHandle"])
+
+    page = eye.open(f"/q/{ACCOUNT}/invoices")
+    page.get_by_role("link", name="Consumers", exact=True).click()
+
+    for name, held in (("billing-1.9", "0"), ("billing-2.0", "1")):
+        cells = page.get_by_role("row").filter(has_text=name).get_by_role("cell")
+        expect(cells).to_contain_text(["127.0.0.1", name, "Boto3/"])
+        expect(cells.last).to_have_text(held)
+    assert eye.accessibility(axe) == []
+    eye.picture("consumers")
+    narrow = look(size=NARROW)
+    narrow.open(f"/q/{ACCOUNT}/invoices/consumers")
+    assert not narrow.overflow()
+    page = eye.open(f"/q/{ACCOUNT}/invoices/messages/{message['MessageId']}")
+    expect(page.get_by_text("a client at 127.0.0.1 (billing-2.0, Boto3/")).to_be_visible()
+    sqs.delete_queue(QueueUrl=url)
