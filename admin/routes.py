@@ -42,6 +42,7 @@ from .views import (
     changes,
     chart,
     confirm,
+    consumers,
     dead_letters,
     login,
     message,
@@ -67,7 +68,6 @@ from .views import (
     topics,
     users,
     workers,
-    consumers,
 )
 from .views.redrive import confirm as confirm_redrive
 

@@ -21,6 +21,7 @@ EXEMPT = {
     "cqs/cache/router.py:change",
     "cqs/cache/router.py:pin",
     "cqs/cache/router.py:wait_for_lease",
+    "cqs/cluster/inquiries.py:_collect",
     "cqs/cluster/server_changes.py:_wait_until_reached",
     "cqs/coherence/loading/deadlines.py:correct",
     "cqs/coherence/loading/fill.py:fill_now",

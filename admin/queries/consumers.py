@@ -42,7 +42,9 @@ def find_consumer_problems(context: RequestContext, queue: Queue) -> list[str]:
         return []
     if (quiet_s := engine.metrics.consumers.unpolled.get(queue.uid)) and (ready := get_counts(engine, queue).ready):
         waiting = counted(ready, "message waits", "messages wait")
-        problems.append(f"{queue.name}: {waiting}, and nobody has polled for at least {duration(int(1_000 * quiet_s))}.")
+        problems.append(
+            f"{queue.name}: {waiting}, and nobody has polled for at least {duration(int(1_000 * quiet_s))}."
+        )
     if failing := sorted(engine.metrics.consumers.not_deleting.get(queue.uid, ())):
         who = describe(context, failing[0]) if context.may_on_queue("ListConsumers", queue) else "a consumer"
         others = f" So {'does' if len(failing) == 2 else 'do'} {counted(len(failing) - 1, 'other')}."

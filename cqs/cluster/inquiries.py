@@ -7,9 +7,9 @@ A node of an older release ignores the question, and so counts as silent.
 """
 
 import asyncio
-import secrets
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from itertools import count
 
 import msgspec
 
@@ -42,6 +42,7 @@ class Inquiries:
         self._question, self._answer = f"{kind}?", f"{kind}!"
         self._open: dict[str, dict[str, str]] = {}
         """The answers to this node's questions so far, by number and node."""
+        self._numbers = count()
         self._recent: dict[str, tuple[float, asyncio.Task[Answers | CqsError]]] = {}
 
     def listen(self, answer: Callable[[str], Awaitable[str]]) -> None:
@@ -81,7 +82,8 @@ class Inquiries:
             return error
 
     async def _collect(self, text: str) -> Answers:
-        cluster, number = self._cluster, secrets.token_hex(8)
+        cluster = self._cluster
+        number = f"{cluster.datacenter} {cluster.membership.me.incarnation} {next(self._numbers)}"
         places = {cluster.datacenter: cluster.membership.others, **await cluster.read_remote_nodes()}
         asked = {f"{place} {node.name}" for place, nodes in places.items() for node in nodes if node.is_open}
         if not asked:

@@ -126,7 +126,9 @@ async def _read_own(engine: Engine, question: _Question) -> Listing:
 
     def describe(one: Tally) -> Row:
         deleted_s = now_s if one.has_just_deleted else one.deleted_s
-        polled, deleted = (0 if at is None else now_ms - round(1_000 * (now_s - at)) for at in (one.polled_s, deleted_s))
+        polled, deleted = (
+            0 if at is None else now_ms - round(1_000 * (now_s - at)) for at in (one.polled_s, deleted_s)
+        )
         return Row(one.consumer, polled, deleted, *one.measure_rates(now_s), None if held is None else held.get(one, 0))
 
     return Listing(list(map(describe, consumers.by_uid.get(queue.uid, {}).values())))

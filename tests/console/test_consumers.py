@@ -195,7 +195,9 @@ async def test_a_consumer_that_never_deletes_is_named_among_healthy_and_slow_one
         ("10.0.0.1", False),
         ("10.0.0.2", False),
     ]
-    assert "orders: a client at 10.0.0.7 (shop-2, Boto3/1.40) receives messages and never" in (await desk.get("/")).words
+    assert (
+        "orders: a client at 10.0.0.7 (shop-2, Boto3/1.40) receives messages and never" in (await desk.get("/")).words
+    )
     handle = await node.take(queue, host="10.0.0.7", agent="Boto3/1.40 app/shop-2")
     await node.call("DeleteMessage", queue, ReceiptHandle=handle)
     await node.pass_s(15)

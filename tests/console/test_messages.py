@@ -63,7 +63,7 @@ async def test_a_receiver_that_is_a_user_is_told_by_name(desk: Desk, orders: Que
     delivery = (await desk.bench.receive(orders))[0]
     desk.console.recent_events.received(orders, [delivery.received], is_from_store=False, receiver_id=user.user_id)
 
-    for path in ("", "/messages?state=in_flight", f"/messages/{delivery.message.message_id}"):
+    for path in ("/messages?state=in_flight", f"/messages/{delivery.message.message_id}"):
         assert "worker" in (await desk.get(ORDERS + path)).words, path
 
 

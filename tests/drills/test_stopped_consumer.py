@@ -10,7 +10,7 @@ from urllib.error import URLError
 
 import pytest
 
-from tests.integration.process import command, serving
+from tests.integration.process import serving
 from tests.integration.prometheus import prometheus
 from tests.support.needs import needs
 from tests.support.waiting import wait_until
@@ -45,7 +45,9 @@ def test_prometheus_reports_a_stopped_consumer_and_one_that_never_deletes(tmp_pa
         urls = {name: server.call("CreateQueue", QueueName=name)["QueueUrl"] for name in ("mail", "billing", "calm")}
         programs = [("mail", "mailer"), ("billing", "billing-1.9"), ("billing", "billing-2.0"), ("calm", "calm")]
         mailer, *_ = [stack.enter_context(consuming(server.endpoint, urls[queue], name)) for queue, name in programs]
-        wait_until(lambda: sum(len(server.call("ListConsumers", QueueUrl=one)["Consumers"]) for one in urls.values()) == 4)
+        wait_until(
+            lambda: sum(len(server.call("ListConsumers", QueueUrl=one)["Consumers"]) for one in urls.values()) == 4
+        )
 
         mailer.kill()
         mailer.wait()
@@ -64,7 +66,8 @@ def test_prometheus_reports_a_stopped_consumer_and_one_that_never_deletes(tmp_pa
         eventually = partial(wait_until, ignoring=(URLError, ConnectionError), pause_s=2, explain=firing)
         eventually(are_both_firing, within_s=270)  # The shipped intervals of Prometheus add up to 30 seconds.
         print(f"Both alerts fired after {time.monotonic() - stopped_s:.0f} seconds.")
-        listed = subprocess.check_output(command("consumers", "billing", "--endpoint", server.endpoint), text=True)
+        command = [sys.executable, "-m", "cqs", "consumers", "billing", "--endpoint", server.endpoint]
+        listed = subprocess.check_output(command, text=True)
         assert [line.split()[3] for line in listed.splitlines() if "never deletes" in line] == ["billing-2.0"], listed
 
         stack.enter_context(consuming(server.endpoint, urls["mail"], "mailer"))

@@ -229,3 +229,22 @@ class TestOthers:
             server.process.kill()
             wait_until(lambda: not [pid for pid in children if runs(pid)])
         assert not folder.exists()
+
+
+@needs("java", "mvn", "redis-server")
+@pytest.mark.extended
+def test_the_list_of_consumers_covers_all_workers(flags: list[str]) -> None:
+    with serving(*flags) as server:
+        page_of_all(server)
+        url = server.call("CreateQueue", QueueName="consumed", Attributes={"VisibilityTimeout": "600"})["QueueUrl"]
+        for _ in range(40):
+            server.call("SendMessage", QueueUrl=url, MessageBody="job")
+        for number in range(40):
+            (message,) = server.call("ReceiveMessage", QueueUrl=url, WaitTimeSeconds=20)["Messages"]
+            if number % 4:
+                server.call("DeleteMessage", QueueUrl=url, ReceiptHandle=message["ReceiptHandle"])
+
+        found = server.call("ListConsumers", QueueUrl=url)
+
+        (one,) = found["Consumers"]
+        assert (one["ReceivesPerMinute"], one["DeletesPerMinute"], one["Held"], found["SilentNodes"]) == (40, 30, 10, 0)

@@ -49,7 +49,9 @@ async def change_leases(context: Context, request: shapes.ChangeLeasesRequest) -
     if consumers := context.engine.consumers:
         consumers.count(queue, "ChangeLeases", len(request.entries))
     successful = []
-    for entry, change, result in zip(entries, changes, await leases.change(context.engine, queue, changes), strict=True):
+    for entry, change, result in zip(
+        entries, changes, await leases.change(context.engine, queue, changes), strict=True
+    ):
         if isinstance(result, SqsError):
             failed.append(parameters.failed_entry(entry.id, result))
         elif result is leases.Result.LOST:

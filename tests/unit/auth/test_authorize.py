@@ -134,7 +134,7 @@ def test_read_only_user_changes_nothing_whatever_the_policy_says() -> None:
     assert may == {
         "DescribeCluster", "GetMessage", "GetNodeStatistics", "GetQueueAttributes", "GetQueueUrl", "HealthCheck",
         "ListDeadLetterSourceQueues", "ListMessageMoveTasks", "ListQueueTags", "ListQueues", "ListTenants", "ListZones",
-        "PeekMessages", "DescribeShards", "PeekKeptCopies", "ListWebhooks", "DescribeHistory",
+        "PeekMessages", "DescribeShards", "PeekKeptCopies", "ListWebhooks", "DescribeHistory", "ListConsumers",
     }  # fmt: skip
     authorize_account(probe, "ListQueues")
     authorize_account(ALICE, "CreateQueue")
