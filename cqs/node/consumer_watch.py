@@ -136,7 +136,7 @@ class ConsumerWatch:
         """A node that can't reach the store hears of no polls, so it starts anew. An older release announces none, so
         beside one it is a sign of life that the next message has changed."""
         engine, membership, now_s = self._engine, self._engine.cluster.membership, self._engine.clock.monotonic_s()
-        is_mixed = any(node.version != membership.me.version for node in membership.others)
+        is_mixed = len({(node.version, node.features) for node in (membership.me, *membership.others)}) > 1
         backlogs, unpolled = {}, {}
         for depth in () if membership.store_problem else engine.metrics.depths.held():
             uid, counts, queue = depth.uid, depth.counts, engine.registry.of_uid(depth.uid)
