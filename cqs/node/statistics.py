@@ -56,6 +56,8 @@ from cqs.util.failures import report_failure
 from cqs.util.loops import Loop, Sleep
 
 PAUSED_SERIES_MAX = FAILING_SERIES_MAX = 20
+DEAD_LETTER_WEIGHT = 100
+"""How many more messages a dead-letter queue counts as holding when queues compete for series: one raises an alert."""
 SENDS = tuple(name for name, one in SQS.items() if one.permission == "SendMessage")
 QUEUES_MAX, IDLE_MAX = 10_000, 200
 """Queues counted in one pass; idle ones in one round over the active ones."""
@@ -220,7 +222,7 @@ def _peaks(counts: Counts, now_ms: int) -> list[float]:
 def _admit(engine: Engine) -> None:
     """Gives series to the queues that hold messages and, if there is room, to all."""
     table, registry = engine.metrics.queues, engine.registry
-    held = dict.fromkeys(depth.name for depth in engine.metrics.depths.held())
+    held = {one.name: one.messages + DEAD_LETTER_WEIGHT * one.is_dead_letter for one in engine.metrics.depths.held()}
     if table.has_room_for(len(registry)):
         for queue in registry:
             table.offer(queue.key, registry.has)

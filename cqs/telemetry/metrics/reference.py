@@ -88,7 +88,10 @@ tables show labels in braces, and the equivalent CloudWatch metric in parenthese
 
 The [setting](configuration.md) `queue_series` limits how many queues get their own series. The remaining queues are
 counted together as `queue="_other"`. A queue that has had neither messages nor traffic for ten minutes may lose its
-series to an active queue.
+series to an active queue. When all series are in use, the deepest and busiest queues get them: a queue takes the
+series of the least important one if it holds or moves at least ten messages, and more than twice as many as that one
+did lately. Dead-letter queues that hold messages are preferred. Use `queue_series_patterns` for queues that must not
+lose their series to others.
 
 If a server runs several `workers`, one scrape returns the series of every worker. Add them up with
 `sum without (worker)`.

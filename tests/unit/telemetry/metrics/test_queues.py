@@ -24,7 +24,7 @@ def table_with(*names: str, places: int = 500, patterns: Sequence[str] = ()) -> 
 
 
 def review(table: QueueTable, living: Sequence[Queue], now_ms: int, held: Sequence[Queue] = ()) -> None:
-    table.review({queue.key for queue in held}, {queue.key for queue in living}.__contains__, now_ms)
+    table.review({queue.key: 1 for queue in held}, {queue.key for queue in living}.__contains__, now_ms)
 
 
 def names(table: QueueTable) -> list[str]:
@@ -115,7 +115,7 @@ def test_only_a_queue_without_messages_and_traffic_gives_up_its_place() -> None:
         queue_of(name, uid) for uid, name in enumerate([*names(table), "late", "later"], 1)
     ]
     review(table, living, 1_000)
-    assert table.meet(late) is table.other
+    assert table.meet(late).name == table.other.name
 
     table.meet(busy)
     review(table, living, 1_000 + IDLE_KEPT_MS, held=[full])
@@ -169,3 +169,45 @@ def test_dead_letters_and_moved_messages_are_told_apart() -> None:
     listener.moved(source, target, [(1, message_of("x", source_arn=source.arn)), (2, message_of("y"))])
 
     assert (table.meet(source).dead_lettered, table.meet(source).redriven, table.meet(target).arrived) == (1, 1, 2)
+
+
+def test_the_deepest_and_the_busiest_get_series_among_reply_queues_and_no_count_is_lost() -> None:
+    replies = [queue_of(f"reply-{uid}", uid) for uid in range(5_000)]
+    deep, busy, table = queue_of("deep", 5_001), queue_of("busy", 5_002), QueueTable()
+    held = {queue.key: 1 for queue in replies} | {deep.key: 300}
+    for queue in replies:
+        table.meet(queue).sent += 1
+    seen, others = [], []
+
+    for now_ms in range(0, 30_000, 5_000):
+        table.review(held, lambda _: True, now_ms)
+        seen.append(set(names(table)))
+        others.append(table.other.sent)
+        table.meet(busy).sent += 50
+        for queue in replies:
+            table.meet(queue).empty_receives += 1
+
+    assert "deep" in seen[0]
+    assert {"deep", "busy"} < seen[2] == seen[-1]
+    assert len(table) == 500
+    assert others == [4_500, 4_550, 4_600, 4_600, 4_600, 4_600]
+    assert table.total("sent") == 5_000 + 6 * 50
+
+
+def test_similar_queues_never_trade_places_and_a_former_backlog_fades() -> None:
+    table, a, b = table_with("a", places=1), queue_of("a", 1).key, queue_of("b", 2).key
+
+    for turn in range(20):
+        table.review({a: 100, b: 190} if turn % 2 == 0 else {a: 1, b: 190}, lambda _: True, turn * 5_000)
+        assert names(table) == ["a"]
+
+    table.review({a: 1, b: 190}, lambda _: True, IDLE_KEPT_MS)
+    assert names(table) == ["b"]
+
+
+def test_a_queue_that_matches_a_pattern_keeps_its_place_against_a_deeper_one() -> None:
+    table = table_with("orders-1", "a", places=2, patterns=["orders-*"])
+
+    table.review({queue_of(name, 3).key: 500 for name in "bc"}, lambda _: True, 0)
+
+    assert names(table) == ["orders-1", "b"]
