@@ -25,7 +25,7 @@ from ..state.pending import DROPPED, INTERNAL_ERROR, Outcome, Work
 from ..views.retention import confirm_retention
 
 TEXT_MAX = 300
-_TOO_LATE = "Too late: this was already done or cancelled, or somebody has changed it since."
+_TOO_LATE = "Too late: this was already done or cancelled, or it has been changed again since."
 _UNKNOWN = (
     "Nothing was undone, because this node has not heard of the change. If it is not too late, undo it in the console "
     "of the node that accepted it."
@@ -126,7 +126,7 @@ def offer(context: RequestContext, before: Queue, text: str, steps: int = 1) -> 
     now = engine.registry.get(before.key)
     if now is None or now.uid != before.uid or not steps or now.version != before.version + steps:
         return
-    version, retention_ms = now.version, before.settings.retention_ms
+    retention_ms = before.settings.retention_ms
     restoration = Restoration(
         queue=before.name,
         tags=dict(before.tags),
@@ -135,4 +135,4 @@ def offer(context: RequestContext, before: Queue, text: str, steps: int = 1) -> 
         is_retention_longer=retention_ms > now.settings.retention_ms,
     )
     text = cut(text, TEXT_MAX)
-    context.console.pending_changes.offer(text, before, restoration, lambda: put_back(engine, before, version))
+    context.console.pending_changes.offer(text, before, restoration, lambda: put_back(engine, before, now))

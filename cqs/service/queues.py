@@ -140,13 +140,13 @@ async def change_settings(
     return changed
 
 
-async def put_back(engine: Engine, before: Queue, version: int) -> Queue:
+async def put_back(engine: Engine, before: Queue, after: Queue) -> Queue:
     """Restores the settings and tags of `before`, durably. All or none. Raises ServiceUnavailable if the queue no
-    longer has this version, QueueDoesNotExist, StoreUnavailable, OutcomeUnknown."""
+    longer has those of `after`, QueueDoesNotExist, StoreUnavailable, OutcomeUnknown."""
 
     def change(current: Queue) -> Queue:
-        if current.version != version:
-            raise ServiceUnavailable("Somebody else has changed this queue meanwhile, so the change was not undone.")
+        if (current.settings, current.tags) != (after.settings, after.tags):
+            raise ServiceUnavailable("The queue's settings or tags were changed again, so the change was not undone.")
         now_ms = engine.clock.now_ms()
         return msgspec.structs.replace(current, settings=before.settings, tags=before.tags, modified_ms=now_ms)
 

@@ -80,8 +80,17 @@ async def test_what_somebody_else_changed_since_is_never_overwritten(desk: Desk)
 
     page = await desk.post(f"/undo/{number(desk)}")
 
-    assert "Somebody else has changed this queue meanwhile, so the change was not undone." in page.words
+    assert "settings or tags were changed again, so the change was not undone." in page.words
     assert (now(desk).settings.visibility_ms, now(desk).settings.delay_ms) == (120_000, 5_000)
+
+
+async def test_a_pause_does_not_stand_in_the_way_of_an_undo_and_outlasts_it(desk: Desk) -> None:
+    await save(desk, visibility_ms="2 m")
+    await desk.post(f"{ORDERS}/pause")
+
+    assert "The settings were restored." in (await desk.post(f"/undo/{number(desk)}")).words
+    assert now(desk).settings.visibility_ms == 30_000
+    assert now(desk).is_paused(desk.bench.clock.now_ms())
 
 
 async def test_only_the_last_change_of_a_queue_can_be_put_back(desk: Desk) -> None:

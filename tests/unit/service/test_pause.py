@@ -168,10 +168,10 @@ async def test_an_undo_restores_a_pause_but_does_not_end_a_later_one():
     await tags.tag(bench.engine, plain, {"cqs:paused": "true"})
     paused = newest(bench, plain)
     with pytest.raises(ServiceUnavailable):
-        await queues.put_back(bench.engine, plain, plain.version)
+        await queues.put_back(bench.engine, plain, plain)
     await tags.untag(bench.engine, paused, ["cqs:paused"])
 
-    restored = await queues.put_back(bench.engine, paused, paused.version + 1)
+    restored = await queues.put_back(bench.engine, paused, newest(bench, plain))
 
     assert restored.paused_until_ms == UNTIL_RESUMED
 
