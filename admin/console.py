@@ -31,6 +31,7 @@ from .state.probes import HealthProbe, Probe, RemoteNodesProbe
 from .state.recent_events import RecentEvents
 from .state.relay import Relay
 from .state.result_cache import ResultCache
+from .state.user_names import KnownUsers
 
 if TYPE_CHECKING:
     from .security.provider import Provider
@@ -46,7 +47,7 @@ class About:
 
     version: str = ""
     node: str = ""
-    """The name of this node."""
+    """The name by which other servers know this node."""
     mode: str = "open"
     home: str = "000000000000"
     """The server's own account."""
@@ -99,6 +100,7 @@ class Console:
     published_copies: LRUCache[tuple[int, str], list[Copy]]
     """What became of the messages that were last published here, by the topic's uid and the message's id."""
     searches: JournalSearches
+    known_users: KnownUsers
     assets: Assets
     templates: Templates
     provider: Provider | None = None
@@ -145,13 +147,14 @@ def make_console(
         change_log=change_log or engine.change_log,
         recent_events=recent_events or RecentEvents(engine.clock),
         pending_changes=pending_changes,
-        relay=Relay(engine.cluster, pending_changes),
+        relay=Relay(engine, pending_changes),
         health=HealthProbe(engine),
         remote_nodes=RemoteNodesProbe(engine),
         live_audit=Probe(partial(fetch_live_audit, about.audit_url, about.metrics_token), engine.clock, NOT_ANSWERED),
         result_cache=ResultCache(),
         published_copies=LRUCache(PUBLISHED_MAX),
         searches=JournalSearches(),
+        known_users=KnownUsers(),
         assets=resources.assets,
         templates=resources.templates,
         provider=provider,

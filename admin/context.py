@@ -23,6 +23,7 @@ from .security.people import find_logouts
 from .security.roles import Viewer, make_viewer
 from .security.session import Flash, Session
 from .state.notices import Notice
+from .state.user_names import UserNames
 
 QUERY_LENGTH_MAX = 2_000
 
@@ -183,10 +184,11 @@ class RequestContext:
             raise ended
         return replace(self, viewer=make_viewer(user, self.console.about.home))
 
-    async def names(self) -> dict[str, str]:
+    async def names(self) -> UserNames:
         """Returns user names by the ID under which they send and receive. Raises StoreUnavailable."""
-        everybody = (await self.console.accounts.identities()).users
-        return {user.user_id: user.name for user in everybody if self.viewer.sees(user.account)}
+        console = self.console
+        identities = await console.accounts.identities()
+        return await console.known_users.read_names(identities, console.change_log, self.viewer.sees)
 
     @property
     def is_server_account(self) -> bool:

@@ -74,7 +74,7 @@ def find_alarms(context: RequestContext, problem: str, of_cluster: Sequence[Alar
     if not context.is_server_account:
         is_severe = any(alarm.level == DANGER for alarm in found)
         found = [Alarm(DANGER, -1e18, "The server has a problem: calls may be slow or fail.")] if is_severe else []
-    found += _missing_dead_letter_queues(context)
+    found += _missing_dead_letter_queues(context, lambda _: True)
     found += _missing_archives(context, context.console.engine.registry.list_broken_archives(context.account))
     found += _early_expiries(context, context.console.engine.registry.of_account(context.account))
     held, now_ms = context.console.engine.metrics.depths.held(), context.now_ms
@@ -113,6 +113,7 @@ def find_queue_alarms(context: RequestContext, queue: Queue) -> list[Alarm]:
     depth = context.console.engine.metrics.depths.get(queue.uid)
     found = list(_stalls_and_losses(context, lambda name: name == queue.key))
     found += _failing_messages(context, lambda name: name == queue.key)
+    found += _missing_dead_letter_queues(context, lambda name: name == queue.key)
     found += _missing_archives(context, [queue])
     found += _pauses(context, [queue])
     found += _consumer_alarms(context, [queue])
@@ -268,8 +269,9 @@ def _server_alarms(context: RequestContext, problem: str) -> Iterator[Alarm]:
         yield Alarm(WARNING, -1e17, text, context.links.to("/nodes"), "See which")
 
 
-def _missing_dead_letter_queues(context: RequestContext) -> Iterator[Alarm]:
-    for queue in context.console.engine.registry.list_broken_redrives(context.account):
+def _missing_dead_letter_queues(context: RequestContext, is_wanted: Callable[[QueueName], bool]) -> Iterator[Alarm]:
+    broken = context.console.engine.registry.list_broken_redrives(context.account)
+    for queue in (one for one in broken if is_wanted(one.key)):
         text = f"{queue.name}: its dead-letter queue is gone, so failing messages are redelivered until they expire."
         yield Alarm(WARNING, _UNDELIVERED, text, context.links.queue(queue, "settings"), "Choose another")
 

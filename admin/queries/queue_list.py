@@ -11,6 +11,7 @@ import msgspec
 
 from cqs.cache.interface import Counts
 from cqs.model.queue import Queue, QueueName
+from cqs.model.sharding.shard import shard_of
 from cqs.node.dead_letter_queues import is_dead_letter_queue
 from cqs.service.engine import Engine
 from cqs.telemetry.metrics.depths import Depth
@@ -33,6 +34,8 @@ class QueueListOptions(msgspec.Struct, frozen=True, kw_only=True):
     """The kind of queue to list, as a key of KINDS, or "" for all kinds."""
     tag: str = ""
     """The tag that a listed queue must have, as `key` or `key=value`."""
+    server: str = ""
+    """The cache server that must hold a shard of a listed queue."""
     is_full_only: bool = False
     """Whether only queues that hold messages are listed."""
     order: str = "backlog"
@@ -41,7 +44,7 @@ class QueueListOptions(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def is_filtering(self) -> bool:
-        return bool(self.text or self.kind or self.tag or self.is_full_only)
+        return bool(self.text or self.kind or self.tag or self.server or self.is_full_only)
 
 
 KINDS = {
@@ -74,7 +77,10 @@ def read_columns(context: RequestContext) -> list[str]:
 
 
 def read_options(context: RequestContext) -> QueueListOptions:
-    """Reads the filter and the order from the URL, and ignores invalid values."""
+    """Reads the filter and the order from the URL, and ignores invalid values. Raises AccessDenied if it names a
+    cache server, which other accounts than the server's own may not see."""
+    if server := context.query("server"):
+        context.check_server_account()
     sort = context.query("sort")
     order = sort.removeprefix("-")
     kind = context.query("kind")
@@ -83,6 +89,7 @@ def read_options(context: RequestContext) -> QueueListOptions:
         text=context.query("q").strip(),
         kind=kind if kind in KINDS else "",
         tag=context.query("tag").strip(),
+        server=server,
         is_full_only=context.query("full") == "1",
         order=order if is_known else "backlog",
         is_up=(not sort.startswith("-")) if is_known else False,
@@ -187,6 +194,8 @@ def _fits(engine: Engine, queue: Queue, choice: QueueListOptions) -> bool:
     if choice.text and choice.text.casefold() not in queue.name.casefold():
         return False
     if choice.kind and not _is_of_kind(engine, queue, choice.kind):
+        return False
+    if choice.server and all(engine.cluster.locate(shard_of(one)) != choice.server for one in queue.list_readable()):
         return False
     if choice.tag:
         key, has_value, value = choice.tag.partition("=")

@@ -23,6 +23,9 @@ from ..context import RequestContext
 from ..snippets import labelled_snippets
 from ..state.probes import locate_nodes
 
+SKEW_MS_MAX = 1_000
+"""How far the clock of the node that has served an action may be ahead."""
+
 
 class Timing(msgspec.Struct, frozen=True, kw_only=True):
     """Holds the counts and latencies of one action, or of one call to the cache or the store. Its percentiles are upper
@@ -83,7 +86,7 @@ async def show(context: RequestContext) -> web.StreamResponse:
         shares=await _shares(context),
         no_share=Share(),
         is_draining=engine.waiters.is_draining,
-        all_nodes=locate_nodes(engine.cluster.datacenter, nodes or (), remote),
+        all_nodes=locate_nodes(engine.cluster.datacenter, [_update(context, one) for one in nodes or ()], remote),
         beat_ms=max((node.beat_ms for node in nodes or ()), default=0),
         remote_ms=remote.asked_ms,
         store=metrics.store_report(),
@@ -95,6 +98,17 @@ async def show(context: RequestContext) -> web.StreamResponse:
             *([("List the Redis servers", "ListRedisServers", {})] if listed else []),
         ),
     )
+
+
+def _update(context: RequestContext, node: Node) -> Node:
+    """Returns the node with the state of its drain, where that is newer than its heartbeat: if it is this node, or if
+    the action that has led to this page has just drained or resumed it."""
+    if node.name == context.console.about.node:
+        return msgspec.structs.replace(node, is_draining=context.console.engine.waiters.is_draining)
+    drained, resumed = context.query("drained"), context.query("resumed")
+    if node.name in (drained, resumed) and node.beat_ms <= context.number("at", 0, 0, context.now_ms + SKEW_MS_MAX):
+        return msgspec.structs.replace(node, is_draining=node.name == drained)
+    return node
 
 
 async def _shares(context: RequestContext) -> Mapping[str, Share]:

@@ -1,28 +1,31 @@
 """A queue's page: depth, rates, shards, message groups and storage location."""
 
 from collections import Counter
+from contextlib import suppress
 
 import msgspec
 from aiohttp import web
 
 from cqs.cache.interface import BROWSED_MAX, ShardState, State
-from cqs.errors import CacheUnavailable
+from cqs.errors import CacheUnavailable, CqsError
 from cqs.model.queue import Queue
 from cqs.model.sharding.shard import shard_of
 from cqs.node import statistics
 from cqs.service import counts
+from cqs.service.pools import zones
 from cqs.service.queue_attributes import to_attributes
 from cqs.service.shards import pages as shard_pages
 from cqs.telemetry.metrics.declarations import MESSAGE_TIME_BOUNDS
 
 from ..context import RequestContext
-from ..queries.alarms import find_queue_alarms
+from ..queries.alarms import NOTICE, WARNING, Alarm, find_queue_alarms
 from ..queries.flow import describe_holds, describe_limits
 from ..queries.home import read_home_status
 from ..queries.moves import find_running
 from ..queries.shards import read_shards
 from ..queries.topics import list_dead_letter_topics, list_feeding
 from ..render.charts import RANGE_NAMES, parse_range
+from ..render.formats import counted
 from ..snippets import queue_url, snippets
 from .queues import build_rows
 
@@ -60,7 +63,7 @@ async def show(context: RequestContext) -> web.StreamResponse:
         row=row,
         running=await find_running(context, queue),
         tab="overview",
-        alarms=find_queue_alarms(context, queue),
+        alarms=sorted([*find_queue_alarms(context, queue), *await _find_tenant_alarms(context, queue)]),
         blocked=engine.metrics.redeliveries.failing.get(queue.uid, []) if queue.settings.is_fifo else [],
         holds=describe_holds(engine, queue),
         limits=describe_limits(queue.flow),
@@ -87,6 +90,20 @@ async def show(context: RequestContext) -> web.StreamResponse:
         topics=(await list_feeding(context, queue))[:SOURCES_MAX],
         snippets=_snippets(context, queue),
     )
+
+
+async def _find_tenant_alarms(context: RequestContext, queue: Queue) -> list[Alarm]:
+    """Returns a notice if tenants of a pool are paused, or a warning if all that have messages are."""
+    paused = {name for name, own in queue.pool.tenants.items() if own.is_paused} if queue.pool else set()
+    if not paused:
+        return []
+    level, text = NOTICE, f"{queue.name} has {counted(len(paused), 'paused tenant')}, whose messages are not delivered."
+    with suppress(CqsError):
+        tenants, has_more = await zones.list_tenants(context.console.engine, queue, "", None, zones.PAGE_MAX)
+        waiting = {one.name for one in tenants if one.ready or one.delayed}
+        if waiting and waiting <= paused and not has_more:
+            level, text = WARNING, f"{queue.name} delivers nothing: every tenant that has messages waiting is paused."
+    return [Alarm(level, -1e14, text, context.links.queue(queue, "tenants"), "See the tenants")]
 
 
 def _read_times(context: RequestContext, queue: Queue) -> Times | None:

@@ -1,5 +1,6 @@
 """The list of queues; downloads as CSV or TOML; search by a part of the name."""
 
+from collections import Counter
 from collections.abc import Sequence
 
 import msgspec
@@ -74,6 +75,7 @@ async def show(context: RequestContext) -> web.StreamResponse:
         chips=_chips(context, choice),
         has_any=bool(context.console.engine.registry.page(context.account, "", "", 1)),
         accounts=list_accounts(context),
+        elsewhere=_count_elsewhere(context, choice),
         is_dense=context.query("rows") == "compact",
         find=choice.text,
         sampled_ms=context.console.engine.metrics.depths.sampled_ms,
@@ -118,7 +120,16 @@ async def suggest(context: RequestContext) -> web.StreamResponse:
     text = context.query("q").strip()
     found = find(context.console.engine, context.account, QueueListOptions(text=text)) if text else []
     rows = [(queue, get_counts(context.console.engine, queue)) for queue in found[:FOUND_MAX]]
-    return context.page("suggestions.html", rows=rows, text=text, more=len(found) - len(rows))
+    elsewhere = _count_elsewhere(context, QueueListOptions(text=text))
+    return context.page("suggestions.html", rows=rows, text=text, more=len(found) - len(rows), elsewhere=elsewhere)
+
+
+def _count_elsewhere(context: RequestContext, choice: QueueListOptions) -> list[tuple[str, int]]:
+    """Returns the viewer's other accounts in which a search by name or by server finds most, with their counts."""
+    others = [one for one in list_accounts(context) if one != context.account] if choice.text or choice.server else []
+    unsorted = msgspec.structs.replace(choice, order="name")
+    counts = Counter({account: len(find(context.console.engine, account, unsorted)) for account in others})
+    return (+counts).most_common(FOUND_MAX)
 
 
 async def download_csv(context: RequestContext) -> web.StreamResponse:
@@ -162,6 +173,8 @@ def _chips(context: RequestContext, choice: QueueListOptions) -> list[tuple[str,
         chips.append((KINDS[choice.kind], context.here(kind="", page="")))
     if choice.tag:
         chips.append((f"tag {choice.tag}", context.here(tag="", page="")))
+    if choice.server:
+        chips.append((f"on {choice.server}", context.here(server="", page="")))
     if choice.is_full_only:
         chips.append(("with messages", context.here(full="", page="")))
     return chips

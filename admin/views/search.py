@@ -11,6 +11,7 @@ from ..queries.history import read_journal, read_recent
 from ..queries.whereabouts import locate
 from .message import ID_LENGTH_MAX
 from .messages import STATES
+from .queues import list_accounts
 
 
 async def show(context: RequestContext) -> web.StreamResponse:
@@ -18,7 +19,7 @@ async def show(context: RequestContext) -> web.StreamResponse:
     and ServiceUnavailable while the journal is busy."""
     console, wanted = context.console, normalize_id(context.query("id").strip()[:ID_LENGTH_MAX])
     if not wanted:
-        return context.page("search.html", wanted="")
+        return context.page("search.html", wanted="", accounts=list_accounts(context))
     queues = [
         one for one in console.engine.registry.of_account(context.account) if context.may_on_queue("GetMessage", one)
     ]
@@ -37,6 +38,7 @@ async def show(context: RequestContext) -> web.StreamResponse:
     return context.page(
         "search.html",
         wanted=wanted,
+        accounts=list_accounts(context),
         where=where,
         rows=[(ids.text_of(address), location) for address, location in sorted(where.found.items())],
         states=STATES,

@@ -7,6 +7,7 @@ noted for the change log.
 """
 
 import copy
+import re
 import secrets
 from base64 import b32encode
 from collections.abc import Awaitable, Callable, Sequence
@@ -93,6 +94,15 @@ def without_session(user: User, sid: str, until_ms: int, now_ms: int) -> User:
         return user
     kept = (*(one for one in user.ended if one.until_ms > now_ms), EndedSession(sid, until_ms))
     return without_sessions(user) if len(kept) > ENDED_SESSIONS_MAX else msgspec.structs.replace(user, ended=kept)
+
+
+DELETION = re.compile(r"deleted, with its keys; id (?P<id>\w+), account (?P<account>\d+)")
+"""Reads the detail that `describe_deletion` writes."""
+
+
+def describe_deletion(user: User) -> Change:
+    """Returns the change log's line for a deleted user. It is the last place that links the id to the name."""
+    return Change(user.name, f"deleted, with its keys; id {user.user_id}, account {user.account}")
 
 
 def describe_user(before: User | None, after: User) -> Change:
@@ -379,7 +389,7 @@ class Accounts:
         check_not_last(identities, user, self.home)
         if is_administrating(user):
             await self.set_user_enabled(name, False)
-        if not await note_write(self._store.drop_user(name, user.account), Change(name, "deleted, with its keys")):
+        if not await note_write(self._store.drop_user(name, user.account), describe_deletion(user)):
             raise NoSuchIdentity(f"There is no user {name!r}.")
         await self._credentials.refresh()
 

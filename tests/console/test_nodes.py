@@ -8,9 +8,10 @@ import pytest
 from cqs.admin.console import About
 from cqs.cache.interface import ServerReport
 from cqs.cache.long_poll import DRAINING_WAIT_MS
+from cqs.cluster.cluster import Cluster
 from cqs.errors import StoreUnavailable
 from cqs.model.identity import Role
-from cqs.model.sharding.shard import Shard
+from cqs.model.sharding.shard import Shard, shard_of
 from cqs.node.statistics import Sampler
 from cqs.service.receive import ReceiveRequest, receive
 from cqs.store.coordination import Node
@@ -162,7 +163,7 @@ async def test_a_drained_node_answers_who_waits_and_lets_nobody_wait_long(desk: 
     waiting = asyncio.create_task(receive(engine, queue, ReceiveRequest(wait_ms=20_000), lambda: True))
     await yield_until(lambda: len(engine.waiters) == 1)
 
-    page = await desk.post("/nodes/drain")
+    page = await desk.post("/node/drain")
 
     assert await waiting == []
     assert "1 waiting receive was answered" in page.words
@@ -174,13 +175,13 @@ async def test_a_drained_node_answers_who_waits_and_lets_nobody_wait_long(desk: 
 
 async def test_a_drained_node_still_serves_and_comes_in_again(desk: Desk) -> None:
     queue = await desk.bench.create("orders")
-    await desk.post("/nodes/drain")
+    await desk.post("/node/drain")
     await desk.bench.send(queue, "one")
 
     assert len(await desk.bench.receive(queue)) == 1
 
-    page = await desk.post("/nodes/resume")
-    assert "The node is no longer draining." in page.words
+    page = await desk.post("/node/resume")
+    assert "is in service." in page.words
     assert desk.bench.engine.waiters.limit_wait_ms(20_000) == 20_000
 
 
@@ -190,9 +191,34 @@ async def test_nodes_are_no_business_of_another_account(desk: Desk, role: Role) 
     await desk.add_user("stranger", role, "111122223333")
     await desk.log_in("stranger")
 
-    page = await desk.post("/nodes/drain")
+    page = await desk.post("/node/drain")
 
     assert "Only users of the server's own account" in page.words
     assert not desk.bench.engine.waiters.is_draining
     assert (await desk.get("/nodes")).status == 403
     assert "/ADMIN/nodes" not in (await desk.get("/")).text
+
+
+async def test_a_cache_server_leads_to_its_queues_which_other_accounts_may_not_ask_for(desk: Desk, monkeypatch) -> None:
+    here, _ = await desk.bench.create("orders"), await desk.bench.create("mails")
+    monkeypatch.setattr(Cluster, "locate", lambda _, shard: "a:1" if shard == shard_of(here) else "b:1")
+
+    words = (await desk.get("/queues?server=a:1")).words
+
+    assert ("on a:1" in words, "orders" in words, "mails" in words) == (True, True, False)
+    await desk.add_user("root", Role.ADMINISTRATOR)
+    await desk.add_user("stranger", Role.ADMINISTRATOR, "111122223333")
+    await desk.log_in("stranger")
+    assert (await desk.get("/queues?server=a:1")).status == 403
+
+
+@pytest.mark.parametrize(("at_ms", "button"), [(6, "Put api-2 back into service"), (4, "Drain api-2")])
+async def test_a_drain_is_shown_before_the_next_heartbeat_which_then_decides(at_ms: int, button: str) -> None:
+    async def nodes() -> list[Node]:
+        return [Node(name="api-2", started_ms=1, beat_ms=5)]
+
+    desk = await make_desk(about=About(nodes=nodes))
+    words = (await desk.get(f"/nodes?drained=api-2&at={at_ms}")).words
+    await desk.client.close()
+
+    assert button in words

@@ -2,6 +2,8 @@
 
 import pytest
 
+from cqs.model.queue import Redrive
+from cqs.service import queues
 from tests.console.desk import Desk
 from tests.support.engine import ACCOUNT
 from tests.unit.node.watching import ask, make_takes_empty
@@ -60,3 +62,13 @@ async def test_messages_about_to_expire_are_shown_whichever_node_deletes_them(de
     desk.bench.clock.advance_ms(59_000)
 
     assert "orders" in await find_pages(desk, "orders: its oldest message expires in 1 s")
+
+
+async def test_a_deleted_dead_letter_queue_is_shown_on_the_page_of_its_source(desk: Desk) -> None:
+    dead, _ = await desk.bench.create("dead"), await desk.bench.create("other")
+    await desk.bench.create("orders", redrive=Redrive(target_arn=dead.arn, receive_count_max=3))
+    assert await find_pages(desk, "dead-letter queue is gone") == []
+
+    await queues.delete(desk.bench.engine, dead)
+
+    assert await find_pages(desk, "orders: its dead-letter queue is gone") == ["overview", "orders"]

@@ -5,14 +5,17 @@ from datetime import UTC
 from urllib.parse import urlencode
 
 import pytest
+from msgspec.structs import replace
 
 from cqs.admin.console import About
 from cqs.admin.state.journal_search import search
+from cqs.admin.state.user_names import KnownUsers
 from cqs.events import VERSION, EventName, Line
 from cqs.model import ids
 from cqs.model.identity import Mode, Role
+from cqs.model.queue import QueueName
 from cqs.model.topic import Notification
-from cqs.service import peek
+from cqs.service import peek, queues
 from cqs.service.topics.publish import Origin, publish
 from cqs.service.topics.registry import CompiledTopic
 from cqs.telemetry.event_listener import CompositeListener
@@ -177,3 +180,32 @@ async def test_times_that_select_nothing_sensible_move_nothing(desk, fields, tol
 
     assert told in (await desk.post(f"{ARCHIVE}/redrive", fields, which="matching")).words
     assert desk.bench.engine.moves.newest() == []
+
+
+@pytest.mark.parametrize("path", ["/search?id=none", "/queues?q=orders", "/find?q=orders"])
+async def test_only_an_administrator_of_the_server_is_offered_other_accounts(desk, path):
+    await queues.create(desk.bench.engine, QueueName(OTHER, "orders"), {}, {})
+    await desk.add_user("root", Role.ADMINISTRATOR)
+    await desk.add_user("olga", Role.OPERATOR)
+
+    for user, is_offered in (("root", True), ("olga", False)):
+        await desk.log_in(user)
+        assert (f"account={OTHER}" in (await desk.get(path)).text) == is_offered
+        await desk.post("/log-out")
+
+
+async def test_a_role_and_a_deleted_user_keep_their_names_even_after_a_restart(desk):
+    queue = await desk.bench.create("orders")
+    user = await desk.accounts.add_user("billing", ACCOUNT, Role.OPERATOR)
+    await desk.bench.send(queue, "x")
+    (one,) = await desk.bench.receive(queue)
+    desk.console.recent_events.sent(queue, [replace(one.message, sender_id=f"{user.user_id}:pod/7")])
+    path = f"/search?id={ids.text_of(one.message.address)}"
+    assert "by billing as pod/7" in (await desk.get(path)).words
+
+    await desk.post("/users/billing/drop", typed="billing")
+
+    assert "by billing (deleted) as pod/7" in (await desk.get(path)).words
+    for account, name in ((ACCOUNT, "billing (deleted)"), (OTHER, "")):
+        names = await KnownUsers().read_names(await desk.accounts.identities(), desk.console.change_log, account.__eq__)
+        assert names.get(user.user_id) == name

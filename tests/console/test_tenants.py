@@ -339,3 +339,14 @@ async def test_the_form_makes_a_pool_and_only_pools_show_tenants(desk: Desk) -> 
     assert "plain" not in listed
     assert "not a pool" in (await desk.get(f"/q/{ACCOUNT}/plain/tenants")).words
     assert "not a pool" in (await desk.post(f"/q/{ACCOUNT}/plain/tenant/purge?tenant=a", typed="a")).words
+
+
+async def test_the_page_of_a_pool_tells_of_its_paused_tenants(pool: Desk) -> None:
+    assert "paused" not in (await pool.get(JOBS)).words
+    await pool.post(f"{JOBS}/tenant/pause?tenant=acme", do="pause")
+    assert "jobs has 1 paused tenant" in (await pool.get(JOBS)).words
+
+    for tenant in ("acme-labs", ""):
+        await pool.post(f"{JOBS}/tenant/pause?tenant={tenant}", do="pause")
+
+    assert "jobs delivers nothing: every tenant that has messages waiting is paused." in (await pool.get(JOBS)).words

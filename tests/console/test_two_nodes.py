@@ -67,7 +67,7 @@ async def nodes() -> AsyncIterator[Nodes]:
     over, desks = asyncio.Event(), []
     for bench in benches:
         pending_changes = PendingChanges(town.clock, pause=lambda _: over.wait(), first=1_000 * bench.seed)
-        about = About(nodes=bench.engine.cluster.nodes)
+        about = About(node=bench.engine.cluster.membership.me.name, nodes=bench.engine.cluster.nodes)
         desks.append(await make_desk(about=about, bench=bench, pending_changes=pending_changes))
     await benches[0].send(orders, *"abcdefg")
     yield Nodes(town, *desks, orders, over)
@@ -90,6 +90,25 @@ async def test_a_purge_is_undone_through_another_node(nodes: Nodes, is_known: bo
     assert await nodes.count() == 7
     (line, _), _ = await nodes.a.console.change_log.find(ChangeQuery(action="PurgeQueue"), 10)
     assert line.detail == "not purged, cancelled by local"
+
+
+async def test_a_drain_acts_on_the_node_that_it_names_and_reports_only_what_that_confirms(nodes: Nodes) -> None:
+    name = nodes.a.console.about.node
+
+    async def ask(verb: str, node: str, *beating: str) -> tuple[str, list[bool]]:
+        page = await nodes.town.wait_for(nodes.b.post(f"/node/{verb}", node=node), *beating, is_working=False)
+        return page.words, [desk.bench.engine.waiters.is_draining for desk in (nodes.a, nodes.b)]
+
+    for verb, node, beating, told, states in (
+        ("drain", name, (), f"{name} is draining: /ready answers 503", [True, False]),
+        ("resume", name, (), f"{name} is in service.", [False, False]),
+        ("drain", "gone", (), "no node named “gone”", [False, False]),
+        ("drain", "", (), "Nothing was done", [False, False]),
+        ("drain", name, (nodes.b.console.about.node,), f"{name} did not answer", [False, False]),
+    ):
+        words, found = await ask(verb, node, *beating)
+        assert told in words
+        assert found == states
 
 
 async def test_an_undo_needs_no_redis(nodes: Nodes) -> None:

@@ -30,7 +30,7 @@ def console_server(folder: Path) -> Iterator[Served]:
     users = folder / "users.toml"
     users.write_text(f'[[user]]\nname = "alice"\nrole = "administrator"\npassword = "{PASSWORD}"\n')
     users.chmod(0o600)
-    with serving("--data-dir", str(folder / "data"), "--users-file", str(users)) as server:
+    with serving("--data-dir", str(folder / "data"), "--users-file", str(users), "--node-name", "one") as server:
         yield server
 
 
@@ -57,11 +57,11 @@ def test_a_drained_node_is_not_ready_until_it_is_taken_in_again(tmp_path: Path) 
         assert server.get("/ready")[0] == 200
         assert alice.get("/ADMIN/nodes") == 200
 
-        assert alice.post("/ADMIN/nodes/drain") == 303
+        assert alice.post("/ADMIN/node/drain", node="one") == 303
         assert server.get("/ready") == (503, '{"status": "unavailable", "reason": "draining", "auth": "open"}')
         assert server.get("/health")[0] == 200
 
-        assert alice.post("/ADMIN/nodes/resume") == 303
+        assert alice.post("/ADMIN/node/resume", node="one") == 303
         assert server.get("/ready")[0] == 200
 
 

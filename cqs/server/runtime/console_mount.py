@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import platform
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -25,7 +24,7 @@ from cqs.config import Config
 from cqs.config.data_dir import resolve_data_dir
 from cqs.errors import ServiceUnavailable
 from cqs.server.runtime import wiring
-from cqs.server.runtime.backends import CacheServers
+from cqs.server.runtime.backends import CacheServers, describe_node
 from cqs.service.engine import Engine
 
 if TYPE_CHECKING:
@@ -88,7 +87,7 @@ def _about(engine: Engine, config: Config, cache: CacheServers, troubles: Callab
     build = engine.metrics.build
     return About(
         version=__version__,
-        node=platform.node(),
+        node=describe_node(config)[0],
         mode=config.security.auth,
         home=config.behaviour.account,
         data="" if config.storage.is_in_memory else str(folder),

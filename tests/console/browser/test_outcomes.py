@@ -91,3 +91,36 @@ def test_a_shorter_retention_is_confirmed_and_undo_says_what_is_gone(aging: str,
     assert sqs.list_queue_tags(QueueUrl=url)["Tags"] == {"team": "a", "stage": "b"}
     page.locator(".strip", has_text="aged was changed").get_by_role("button", name="Undo").click()
     expect(flash(page)).to_contain_text("do not come back")
+
+
+def test_an_open_page_follows_a_pause_a_lost_dead_letter_queue_and_a_restart(patient, look) -> None:
+    sqs, eye, other = client(patient.url), look(base=patient.url), look(base=patient.url)
+    eye.expect("ERR_", "Failed to fetch")
+    url, dead = make_queue(sqs, "orders"), make_queue(sqs, "dead")
+    policy = '{"deadLetterTargetArn": "arn:aws:sqs:us-east-1:000000000000:dead", "maxReceiveCount": 3}'
+    sqs.set_queue_attributes(QueueUrl=url, Attributes={"RedrivePolicy": policy})
+    page = eye.open(own("orders", "/settings"))
+    page.get_by_label("Tags").fill("team = a")
+    page.get_by_role("button", name="Save", exact=True).click()
+    expect(flash(page)).to_have_text("Saved.")
+    eye.open(own("orders"))
+
+    other.open(own("orders", "/pause")).locator("main form button").last.click()
+    expect(flash(other.page)).to_have_text("orders is paused.")
+    other.page.close()
+    expect(page.get_by_role("button", name="Resume deliveries")).to_be_visible()
+    expect(page.get_by_role("link", name="Pause …")).to_have_count(0)
+    page.get_by_role("button", name="Undo").click()
+    expect(flash(page)).to_have_text("The settings were restored.")
+    sqs.delete_queue(QueueUrl=dead)
+    expect(page.locator("main")).to_contain_text("its dead-letter queue is gone")
+
+    confirm(eye.open("/queues/sure?do=delete&chosen=orders"), "orders", "Delete queue")
+    expect(flash(page)).to_contain_text("orders will be deleted in")
+    eye.wait_for_scripts()
+    assert patient.stop() == 0
+    patient.start()
+    expect(page.locator(".strip", has_text="has restarted")).to_contain_text("will be deleted” was not carried out")
+    expect(page.locator("main")).not_to_contain_text("will be deleted")
+    expect(page.get_by_role("button", name="Undo")).to_have_count(0)
+    eye.picture("restarted")

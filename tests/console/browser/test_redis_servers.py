@@ -1,6 +1,7 @@
-"""An administrator adds and removes Redis servers of a real cluster, and finds its growing queue."""
+"""An administrator drains nodes and changes the Redis servers of a real cluster, and finds its growing queue."""
 
 import asyncio
+import subprocess
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -10,13 +11,15 @@ import pytest
 from playwright.sync_api import expect
 
 from cqs.store.cassandra import schema
+from deploy.cluster.process import is_answering
 from tests.console.browser.eye import DESK, PHONE, Eye
 from tests.console.browser.flash import flash
 from tests.console.browser.login import log_in
 from tests.console.browser.world import make_queue, send
 from tests.integration.redis_cluster import CONSOLE_PASSWORD, Cluster, name_of, running_cluster
-from tests.support.cassandra_server import Ring, options_of
+from tests.support.cassandra_server import Ring, free_ports, options_of
 from tests.support.needs import needs
+from tests.support.waiting import wait_until
 
 pytestmark = [needs("chromium", "java", "mvn", "redis-server"), pytest.mark.extended, pytest.mark.timeout(480)]
 
@@ -89,3 +92,46 @@ def test_a_server_is_added_and_a_dead_one_removed(cluster: Cluster, look_as_root
     page.get_by_role("button", name="Remove server").click()
     expect(flash(page)).to_have_text(f"Redis server {first} was removed.")
     expect(servers).not_to_contain_text(first)
+
+
+@pytest.fixture
+def balancer(cluster: Cluster, tmp_path: Path) -> Iterator[str]:
+    """The URL of an HAProxy that gives each request to the next node, whether that drains or not."""
+    (port,) = free_ports(["127.0.0.1"], 1)
+    lines = ["listen console", "mode http", f"bind 127.0.0.1:{port}", "balance roundrobin"]
+    lines += [f"timeout {kind} 60s" for kind in ("connect", "client", "server")]
+    lines += [f"server {node.name} {node.endpoint.removeprefix('http://')}" for node in cluster.nodes]
+    (tmp_path / "haproxy.cfg").write_text("\n".join([*lines, ""]))
+    with subprocess.Popen(["/usr/sbin/haproxy", "-db", "-f", tmp_path / "haproxy.cfg"]) as haproxy:
+        try:
+            wait_until(lambda: is_answering(f"http://127.0.0.1:{port}/health"))
+            yield f"http://127.0.0.1:{port}"
+        finally:
+            haproxy.kill()
+
+
+@needs("/usr/sbin/haproxy")
+def test_a_drain_behind_a_balancer_acts_on_the_node_that_it_names(cluster: Cluster, balancer, look_as_root) -> None:
+    session = boto3.Session("AKIAROOT", "secret-of-root" * 2, region_name="us-east-1")
+    make_queue(session.client("sqs", endpoint_url=balancer), "orders")
+    eye = look_as_root(base=balancer)
+    page = eye.open("/nodes")
+    expect(page.get_by_role("button", name="Drain")).to_have_count(2)
+    page.locator("#refresh").select_option("0")
+
+    def list_ready() -> list[bool]:
+        return [is_answering(f"{node.endpoint}/ready") for node in cluster.nodes]
+
+    for node in cluster.nodes * 2:
+        page.get_by_role("button", name=f"Drain {node.name}").click()
+        expect(flash(page)).to_contain_text(f"{node.name} is draining")
+        assert list_ready() == [one is not node for one in cluster.nodes]
+        eye.picture("drained")
+        page.get_by_role("button", name=f"Put {node.name} back into service").click()
+        expect(flash(page)).to_have_text(f"{node.name} is in service.")
+        assert list_ready() == [True, True]
+
+    page.locator("#refresh").select_option("1")
+    page.get_by_title(f"The queues on {name_of(cluster.first)}").click()
+    expect(page.locator(".chip")).to_contain_text(f"on {name_of(cluster.first)}")
+    expect(page.locator("tbody")).to_contain_text("orders")
