@@ -20,8 +20,9 @@ from cqs.util.failures import Work
 from cqs.util.tasks import Background
 
 ANSWER_S_MAX, POLL_S = 5.0, 0.1
-REUSED_S = 8.0
-"""For how long after a question the same one gets the same answers, so that no caller can flood the store."""
+REUSED_S, QUESTIONS_MAX = 8.0, 50
+"""For how long after a question the same one gets the same answers, and how many different ones a node asks in that
+time. So no caller can flood the store."""
 REPLIES_MAX = 100
 """How many questions a node answers at once. It ignores further ones."""
 _WORK = Work("inquiries", "Other nodes miss this node's consumers.")
@@ -69,6 +70,8 @@ class Inquiries:
         now_s = self._cluster.clock.monotonic_s()
         self._recent = {asked: one for asked, one in self._recent.items() if now_s - one[0] < REUSED_S}
         if text not in self._recent:
+            if len(self._recent) >= QUESTIONS_MAX:
+                return [], len(self._cluster.membership.others)
             self._recent[text] = now_s, asyncio.create_task(self._try(text))
         answers = await asyncio.shield(self._recent[text][1])
         if isinstance(answers, CqsError):

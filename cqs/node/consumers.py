@@ -11,7 +11,7 @@ from itertools import batched
 
 import msgspec
 
-from cqs.cache.interface import State
+from cqs.cache.interface import BROWSED_MAX, State
 from cqs.errors import CacheUnavailable
 from cqs.model import ids
 from cqs.model.layout import find_number
@@ -119,7 +119,7 @@ async def _read_own(engine: Engine, question: _Question) -> Listing:
         return Listing()
     held: dict[Tally, int] | None
     try:
-        held = await count_held(engine, queue, handles)
+        held = await count_held(engine, queue, await _keep_in_flight(engine, queue, handles))
     except CacheUnavailable:
         held = None
     now_s, now_ms = engine.clock.monotonic_s(), engine.clock.now_ms()
@@ -132,6 +132,24 @@ async def _read_own(engine: Engine, question: _Question) -> Listing:
         return Row(one.consumer, polled, deleted, *one.measure_rates(now_s), None if held is None else held.get(one, 0))
 
     return Listing(list(map(describe, consumers.by_uid.get(queue.uid, {}).values())))
+
+
+async def _keep_in_flight(engine: Engine, queue: Queue, handles: list[tuple[str, Tally]]) -> list[tuple[str, Tally]]:
+    """Leaves out the handles of messages that are not in flight, if it is cheaper to list those that are than to look
+    each handle up. Behind a load balancer, most were deleted through other nodes. Raises CacheUnavailable."""
+    pages_left, in_flight = len(handles) // BROWSED_MAX, set[int]()
+    for shard in queue.list_readable():
+        after = None
+        for _ in range(pages_left):
+            pages_left -= 1
+            page = await engine.cache.browse(shard_of(shard), State.IN_FLIGHT, after, BROWSED_MAX)
+            in_flight.update(entry.address for entry in page.entries)
+            if (after := page.after) is None:
+                break
+            await asyncio.sleep(0)
+        else:
+            return handles
+    return [(handle, one) for handle, one in handles if read_address(handle) in in_flight]
 
 
 async def count_held(engine: Engine, queue: Queue, handles: Iterable[tuple[str, Tally]]) -> dict[Tally, int]:

@@ -13,6 +13,7 @@ from cqs.model.queue import Redrive
 from cqs.node.consumer_watch import CHECK_S, ConsumerWatch
 from cqs.node.statistics import Sampler, snapshot
 from cqs.service import revisibility
+from cqs.service.delete import delete
 from cqs.telemetry.metrics import consumers, declarations
 from tests.console.desk import make_desk
 from tests.protocol.measured import measured_bench
@@ -96,6 +97,16 @@ async def test_the_list_counts_what_each_consumer_receives_deletes_and_holds(nod
     assert await node.list(queue, *names) == [("10.0.0.1", 3, 2, 1), ("10.0.0.7", 1, 0, 1), ("10.0.0.8", 1, 1, 0)]
     await node.pass_s(90)
     assert {row[1:] for row in await node.list(queue, *names)} == {(0, 0, 0)}
+
+
+@pytest.mark.parametrize("held", [1, 3, 9])
+async def test_messages_that_were_deleted_elsewhere_are_not_held(node, monkeypatch, held):
+    monkeypatch.setattr("cqs.node.consumers.BROWSED_MAX", 2)
+    queue = node.world.standard
+    for handle in [await node.take(queue) for _ in range(9)][held:]:
+        await delete(node.engine, queue, handle)
+
+    assert await node.list(queue, "Held") == [(held,)]
 
 
 async def test_only_a_trusted_proxy_names_the_address(node):
