@@ -29,6 +29,7 @@ def test_the_tab_tells_two_releases_apart_and_a_message_names_its_holder(server,
         cells = page.get_by_role("row").filter(has_text=name).get_by_role("cell")
         expect(cells).to_contain_text(["127.0.0.1", name, "Boto3/"])
         expect(cells.last).to_have_text(held)
+        expect(cells.last).to_be_in_viewport(ratio=0.95)
     assert eye.accessibility(axe) == []
     eye.picture("consumers")
     narrow = look(size=NARROW)
