@@ -40,6 +40,7 @@ from spark_jobs.checks.retries import pair_copies
 from spark_jobs.checks.statement import Ledger, build_statement, describe_unseen
 from spark_jobs.checks.tables import POOL_TABLES, ROWS_SHOWN, Tables
 from spark_jobs.checks.verdict import Verdict, decide_verdict, describe_unended, require_accounted_time
+from spark_jobs.checks.waits import select_waits
 from spark_jobs.checks.window import Window, format_utc, is_within
 from spark_jobs.common import files
 from spark_jobs.common.progress import Stage, enter_stage
@@ -57,6 +58,7 @@ from spark_jobs.stores.live import now_ms
 OUTPUT_TABLES = (
     *(*GROUPS, *POOL_TABLES, *publishes.TABLES),
     *("spans", "latencies", "redeliveries", "lives", "findings", "bad_lines", "events", "messages", "verdicts"),
+    "waits",
 )
 _SPANS_MAX = 300
 
@@ -257,6 +259,8 @@ def _audit_journal(
     followed = _select_sent(messages, window, _was_listed(window))
     windows = materialize(accounts.count_windows(followed, found), f"{output}/stage/windows")
     has_pools = "has_pool" in judged.features
+    latest_ms = _find_latest_ms(journal, window, live)
+    aged_ms = None if rules.is_drained else min(latest_ms, journal.ended_ms)  # Nothing waits in a drained queue.
     tables = Tables(
         sent,
         messages.selectExpr(*LABELS, "inline(redeliveries)").where(is_within(window, "received_ms")),
@@ -269,6 +273,7 @@ def _audit_journal(
         lost_kinds=[Kind.LOST, *[Kind.NOT_RECEIVED] * rules.is_drained],
         span_ms=rules.bucket_ms,
         output=output,
+        now_ms=aged_ms,
     )
     of_ledger = {
         "windows": accounts.add_windows(windows, by=["window_ms"]),
@@ -277,7 +282,7 @@ def _audit_journal(
         **({} if has_store or rules.is_drained else {"sightings": accounts.choose_sightings(followed)}),
     }
     totals, rows = tables.collect(**_count_doubts(journal, messages, found, rules), **of_ledger)
-    ledger = Ledger().add({name: rows.pop(name) for name in of_ledger}, _find_latest_ms(journal, window, live))
+    ledger = Ledger().add({name: rows.pop(name) for name in of_ledger}, latest_ms)
     doubts = rows.pop("of_messages")[0] | rows.pop("of_findings")[0]
     counts = {name: doubts[name] for name in ("lost_older", "too_old", "moved_in")}
     totals = replace(totals, **counts, skew_ms=judged.skew_ms, signs=signs)
@@ -288,6 +293,7 @@ def _audit_journal(
     enter_stage(Stage.WRITING)
     write_parquet(accounts.select_verdicts(windows, period), f"{output}/verdicts")
     write_parquet(messages.where("is_heard").select(LIVES), f"{output}/lives")
+    write_parquet(select_waits(followed, aged_ms), f"{output}/waits")
     write_missing_messages(found, output, is_empty=not (ledger.count("lost") or ledger.count("undecided")))
     write_parquet(journal.bad, f"{output}/bad_lines")
     tables.write_times()

@@ -21,6 +21,7 @@ from pyspark.sql import DataFrame, DataFrameReader, SparkSession
 from pyspark.sql import functions as F
 from pyspark.sql.types import StructType
 
+from spark_jobs.checks.figures import HOUR_MS
 from spark_jobs.common import files
 from spark_jobs.common.arguments import escape_glob
 from spark_jobs.common.errors import JobError
@@ -38,7 +39,7 @@ from spark_jobs.stream.tables import SCHEMAS, name_partition
 
 __all__ = ["JobError", "read_events", "read_table"]
 
-_TIMES = {"events": "time"} | dict.fromkeys(("messages", "findings", "verdicts"), "window_start")
+_TIMES = {"events": "time", "waits": "sent_at"} | dict.fromkeys(("messages", "findings", "verdicts"), "window_start")
 """The column by which a stream divides each table into hours."""
 _INTERNAL = ("steps", "timeline")
 _VERSION_WITH_HOURS = 4
@@ -90,9 +91,9 @@ def read_table(
     A stream's table is copied as of one of its batches, whether the stream is running, stopped or crashed. That of a
     batch audit is read in place, so it serves until another run replaces it.
 
-    `since` and `until`, which need a time zone, select `events` by `time`, and `messages`, `findings` and `verdicts` by
-    `window_start`, the minute of the send. `until` is exclusive. Raises JobError if the table is missing or a batch
-    audit is writing it, and ValueError for wrong arguments."""
+    `since` and `until`, which need a time zone, select `events` by `time`, `waits` by `sent_at`, and `messages`,
+    `findings` and `verdicts` by `window_start`, the minute of the send. `until` is exclusive. Raises JobError if the
+    table is missing or a batch audit is writing it, and ValueError for wrong arguments."""
     if (since or until) and name not in _TIMES:
         raise ValueError(f"since and until apply only to the tables {', '.join(_TIMES)}.")
     period, folder = _Period.of(since, until), _locate(spark, output)
@@ -104,7 +105,7 @@ def read_table(
         if name not in SCHEMAS:
             raise JobError(f"The stream in {folder} has no table {name!r}, only {', '.join(SCHEMAS)}.")
         is_absent = name in _TIMES and state.number >= 0 and not files.exists(f"{folder}/{name}")
-        if is_absent and state.read_json()["version"] < _VERSION_WITH_HOURS:
+        if is_absent and (name == "waits" or state.read_json()["version"] < _VERSION_WITH_HOURS):
             raise JobError(f"The stream in {folder} is of a release that wrote no table {name!r}: upgrade it.")
         return _copy_stream_table(spark, folder, name, period, condition)
 
@@ -157,8 +158,11 @@ def _copy_stream_table(spark: SparkSession, output: str, name: str, period: _Per
     so a file counts only if it is still there afterwards. Another attempt reads only what the next snapshot has in
     addition, or a large table would never be read between two batches."""
 
+    # A row of `waits` is in the hour of its address, which is assigned shortly before `sent_at`.
+    hours = _Period(period.since_ms - HOUR_MS, period.until_ms) if name == "waits" else period
+
     def list_urls() -> set[str]:
-        return {url for url in list_snapshot(spark, output, name) if period.touches(url.split("/")[-2])}
+        return {url for url in list_snapshot(spark, output, name) if hours.touches(url.split("/")[-2])}
 
     schema, wanted = _choose_schema(name), list_urls()
     copies: list[_Copy] = []

@@ -5,6 +5,7 @@ of order are each reduced to counts that can be added up. One aggregation derive
 
 Latency is the time in ms from when a send was durable (or its delay was over) to the first delivery. It is exact on one
 node, and between nodes as exact as their clocks. It is counted by value, so that percentiles can be added up too.
+A message that still waits counts at its present age, or else a stuck queue would seem fast. It is in no span of time.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -28,6 +29,8 @@ IS_RECEIVED = "is_known AND deliveries > 0"
 """The SQL condition that a message was both sent and delivered, and so has a latency."""
 WAITED_MS = "greatest(0, first_received_ms - greatest(sent_ms, visible_ms))"
 """The SQL for the latency of a delivered message."""
+DUE_MS = "if(is_known, greatest(sent_ms, visible_ms), NULL)"
+"""The SQL for when a message could first be delivered."""
 DUPLICATES = "greatest(deliveries - 1, 0) + int(is_second_copy IS TRUE)"
 """The SQL for how many of a message's deliveries were duplicates."""
 FATES = {
@@ -56,10 +59,22 @@ def with_span(rows: DataFrame, time_ms: str, span_ms: int) -> DataFrame:
     return rows.selectExpr("*", f"floor({time_ms} / {span_ms}) * {span_ms} AS from_ms")
 
 
-def count_messages(messages: DataFrame, by: Sequence[str], span_ms: int, *more: str) -> DataFrame:
+def measure_age(due_ms: str, now_ms: int) -> str:
+    """Returns the SQL for how long a message has been due, which is null while it is delayed."""
+    return f"if({due_ms} <= {now_ms}, {now_ms} - {due_ms}, NULL)"
+
+
+def measure_wait(now_ms: int | None) -> str:
+    """Returns the SQL for a message's latency, or for its age at `now_ms` if it still waits. Without that time, only
+    delivered messages have one."""
+    age = "NULL" if now_ms is None else f"if({IS_WAITING} AND NOT is_missing, {measure_age(DUE_MS, now_ms)}, NULL)"
+    return f"if({IS_RECEIVED}, {WAITED_MS}, {age})"
+
+
+def count_messages(messages: DataFrame, by: Sequence[str], span_ms: int, now_ms: int | None, *more: str) -> DataFrame:
     """Computes FATES and the aggregates `more` for each group, span of first delivery and `latency_ms`. The column
-    `messages` counts those that have a latency."""
-    waited = messages.selectExpr("*", f"if({IS_RECEIVED}, {WAITED_MS}, NULL) AS latency_ms")
+    `messages` counts those that have a latency (see `measure_wait`)."""
+    waited = messages.selectExpr("*", f"{measure_wait(now_ms)} AS latency_ms")
     return aggregate(
         with_span(waited, f"if({IS_RECEIVED}, first_received_ms, NULL)", span_ms),
         [*by, "from_ms", "latency_ms"],

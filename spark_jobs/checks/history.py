@@ -96,6 +96,8 @@ class Message(msgspec.Struct, kw_only=True, gc=False):
     may_have_ended: str = ""
     """Why a message without a fate may have ended unrecorded, or "" if it can't have."""
     message_id: str = ""
+    publish_id: str | None = None
+    """The id that the publisher got, if the message is a topic's copy."""
     state: str = ""
     """One of ended, open, lost and undecided, or "" if the audit does not follow the message."""
     window_ms: int = 0
@@ -261,6 +263,8 @@ class History:
         if self.sends:
             message.is_known, message.is_arrival = True, first.event == ARRIVED
             message.sent_ms, message.visible_ms = first.at_ms, first.visible_ms
+        if published := self.select(EventName.PUBLISHED):
+            message.publish_id = published[0].message_id.partition(" ")[0]
         if taken := self.deliveries:
             message.first_place = min(step.receive_number for step in taken)
             message.first_received_ms, message.last_received_ms = taken[0].received_ms, taken[-1].received_ms

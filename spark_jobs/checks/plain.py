@@ -38,6 +38,7 @@ def select_plain(steps: pa.RecordBatch, starts: Any, settled_ms: int) -> tuple[A
         is_plain &= fold(np.minimum, read(name)) == fold(np.maximum, read(name))
     for kind in range(len(_LIFE)):
         is_plain &= fold(np.add, kinds == kind) == 1
+    is_plain &= fold(np.add, kinds == len(_LIFE)) <= 1
     sent, received, deleted = (fold(np.maximum, np.arange(len(steps)) * (kinds == kind)) for kind in range(len(_LIFE)))
     at_ms, received_ms = read("at_ms"), read("received_ms")
     is_plain &= (received_ms[received] < at_ms[deleted]) & (at_ms[deleted] > 0)
@@ -46,7 +47,10 @@ def select_plain(steps: pa.RecordBatch, starts: Any, settled_ms: int) -> tuple[A
     sent, received, deleted = sent[is_plain], received[is_plain], deleted[is_plain]
     columns = {name: steps[name].take(sent) for name in (*FROM_SEND, "address", "visible_ms", "is_pool", "incarnation")}
     last_ms, zones = fold(np.maximum, np.maximum(at_ms, received_ms))[is_plain], columns["tenant"]
+    published = fold(np.maximum, np.where(kinds == len(_LIFE), np.arange(len(steps)), -1))[is_plain]
+    publishes = steps["message_id"].take(pa.array(published, mask=published < 0))
     columns |= {
+        "publish_id": pc.list_element(pc.split_pattern(publishes, " "), 0),
         "tenant": pc.if_else(columns["is_pool"], pc.list_element(pc.split_pattern(zones, "/"), 0), zones),
         "message_id": columns["address"],
         "window_ms": [parse_address_ms(one) // WINDOW_MS * WINDOW_MS for one in columns["address"].to_pylist()],

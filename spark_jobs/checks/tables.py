@@ -40,9 +40,9 @@ _GROUPINGS = {
     **{name: Grouping(by, f"coalesce(of_{name}, true)") for name, by in GROUPS.items()},
     "spans": Grouping(["from_ms"], "from_ms IS NOT NULL AND coalesce(of_queues, true)"),
     "waits": Grouping(["below_ms"], "messages > 0"),
-    "queue latencies": Grouping([*QUEUE, "from_ms"], "messages > 0"),
-    "tenant latencies": Grouping(["account", "tenant", "from_ms"], "messages > 0 AND tenant != ''"),
-    "run latencies": Grouping(["run", "from_ms"], "messages > 0 AND run != ''"),
+    "queue latencies": Grouping([*QUEUE, "from_ms"], "received > 0"),
+    "tenant latencies": Grouping(["account", "tenant", "from_ms"], "received > 0 AND tenant != ''"),
+    "run latencies": Grouping(["run", "from_ms"], "received > 0 AND run != ''"),
     "pool_tenants": Grouping([*QUEUE, "tenant"], "is_pool"),
 }
 Rows = dict[str, list[dict[str, Any]]]
@@ -62,13 +62,15 @@ class Tables:
         lost_kinds: Sequence[Kind],
         span_ms: int,
         output: str,
+        now_ms: int | None = None,
     ) -> None:
         """Computes the figures. `more` are further counts: of message order, of receive calls and of tenants' turns.
-        The columns `of_queues`, `of_tenants` and `of_runs` say to which tables a count of order belongs."""
+        The columns `of_queues`, `of_tenants` and `of_runs` say to which tables a count of order belongs. The
+        messages that still wait count at their age at `now_ms`, if that is given."""
         self._redeliveries, self._found, self._output = redeliveries.where("reason IS NOT NULL"), found, output
         self._lost_kinds = [*lost_kinds, Kind.CORRUPTED]
         counts = union_all(
-            count_messages(messages, [*LABELS, "is_pool"], span_ms, "count_if(is_heard) AS heard"),
+            count_messages(messages, [*LABELS, "is_pool"], span_ms, now_ms, "count_if(is_heard) AS heard"),
             count_redeliveries(with_span(self._redeliveries, "received_ms", span_ms), [*LABELS, "from_ms"]),
             count_findings(found, LABELS),
             aggregate(found.where(kind_in(*self._lost_kinds)), LABELS, "count(DISTINCT address) AS gone"),

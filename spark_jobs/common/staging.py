@@ -34,7 +34,12 @@ def write_parquet(rows: DataFrame, path: str) -> DataFrame:
 
 def write_hours(rows: DataFrame, path: str, hour: str) -> None:
     """Appends the rows to a table with a partition for each value of the SQL expression `hour`."""
-    rows.selectExpr("*", f"{hour} AS hour").write.options(**_OPTIONS).parquet(path, "append", "hour")
+    write_parts(rows.selectExpr("*", f"{hour} AS hour"), path, "hour")
+
+
+def write_parts(rows: DataFrame, path: str, *columns: str) -> None:
+    """Appends the rows to a table that is partitioned by these columns."""
+    rows.write.options(**_OPTIONS).parquet(path, "append", list(columns))
 
 
 def read_parquet(spark: SparkSession, schema: str | StructType, *paths: str, with_file: bool = False) -> DataFrame:

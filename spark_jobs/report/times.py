@@ -13,8 +13,8 @@ from spark_jobs.report.sources import folder_of, view_section
 SPANS_DRAWN_MAX = 2_000
 _DAY_MS = 86_400_000
 _LATENCY = (
-    "The time from a message's send, or the end of its delay, to its first delivery. Half of the messages took at most "
-    "p50, and 99 % at most p99."
+    "The time from a message's send, or the end of its delay, to its first delivery. A message that still waits "
+    "counts at its present age. Half of the messages took at most p50, and 99 % at most p99."
 )
 
 
@@ -40,7 +40,7 @@ def render_spans(found: Audit, view: str, faults: Mapping[int, int]) -> str:
         return f"<h3>{heading}</h3>{lines(moments, labels, [Series(name, values, css)])}" if any(values) else ""
 
     plots = [
-        drawn("Send to receive, ms", ["p50", "p95", "p99"]),
+        drawn("Send to receive of the messages received, ms", ["p50", "p95", "p99"]),
         counted("Messages received", "messages", [span["messages"] for span in spans], "a"),
         counted("Duplicates", "duplicates", [span["again"] for span in spans], "b"),
         counted("Injected faults", "faults", [faults.get(span["from_ms"], 0) for span in spans], "c"),

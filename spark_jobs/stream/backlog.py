@@ -20,7 +20,7 @@ from pyspark.sql import functions as F
 from cqs.events import EventName
 from spark_jobs.checks.census import IS_CENSUS
 from spark_jobs.checks.evidence import Evidence
-from spark_jobs.checks.figures import LABELS
+from spark_jobs.checks.figures import DUE_MS, LABELS, measure_age
 from spark_jobs.checks.queues import QueueFacts, gather_facts, merge_queue_steps
 from spark_jobs.common import files
 from spark_jobs.common.arguments import escape_glob
@@ -33,10 +33,11 @@ INDEX = (
     "file string, account string, queue string, uid long, tenant string, run string, shard long, generation long, "
     "is_fifo boolean, is_pool boolean, waiting long, lowest string, highest string, since_ms long, "
     "sequence long, address string, window_ms long, digest string, counted_ms long, is_known boolean, "
-    "incarnation string"
+    "incarnation string, first_due_ms long, last_due_ms long"
 )
 """The schema of the index. `sequence` and `address` are those of the group's first message, which stands for the others
 in checks of order."""
+_AGES_A_GROUP = 10
 _SHARD = ["uid", "generation", "shard"]
 _CENSUS = "read_ms long, start string, end string, minutes array<array<string>>"
 """A `cqs.telemetry.audit.census.Census`. A minute has its time, its count, its digest and its list."""
@@ -49,8 +50,9 @@ def can_park(settled_ms: int) -> str:
     return f"{is_waiting} AND NOT is_closed AND forall(findings, f -> f.status = 'open') AND {is_quiet}"
 
 
-def park(messages: DataFrame, count: int, folder: str, number: int) -> DataFrame:
-    """Writes the steps of these `count` messages as the files of batch `number`, and returns their INDEX."""
+def park(messages: DataFrame, count: int, folder: str, number: int) -> tuple[DataFrame, DataFrame]:
+    """Writes the steps of these `count` messages as the files of batch `number`. Returns their INDEX, and the `file` of
+    each `address`."""
     path, own = f"{folder}/{number}", messages.selectExpr("inline(steps)")
     own.repartitionByRange(count // MESSAGES_A_FILE, "uid", "address").write.mode("overwrite").parquet(path)
     written = messages.sparkSession.read.schema(STEPS).parquet(escape_glob(path))
@@ -71,10 +73,11 @@ def park(messages: DataFrame, count: int, folder: str, number: int) -> DataFrame
             "incarnation",
         ],
         "max(counted_ms) AS counted_ms",
+        *(f"coalesce(min({DUE_MS}), 0) AS first_due_ms", f"coalesce(max({DUE_MS}), 0) AS last_due_ms"),
         *("count(*) AS waiting", "min(address) AS lowest", "max(address) AS highest"),
         *(f"min(greatest(sent_ms, {sent_at_ms()})) AS since_ms", "min(struct(sequence, address)) AS first"),
     )
-    return index.select("*", "first.*").drop("first")
+    return index.select("*", "first.*").drop("first"), places
 
 
 def omit_parked(new: DataFrame, index: DataFrame) -> DataFrame:
@@ -85,8 +88,8 @@ def omit_parked(new: DataFrame, index: DataFrame) -> DataFrame:
 
 def find_touched(index: DataFrame, steps: DataFrame, evidence: Evidence, judged_ms: int) -> list[str]:
     """Finds the files that a batch must take back: those with a message that a new step, a census, another event of its
-    queue or an inventory after `judged_ms` may change, and those that an older version indexed without `window_ms`."""
-    least = [f"min({name}) AS {name}" for name in ("lowest", "since_ms", "window_ms")]
+    queue or an inventory after `judged_ms` may change, and those that an older version indexed without due times."""
+    least = [f"min({name}) AS {name}" for name in ("lowest", "since_ms", "first_due_ms")]
     ranges = aggregate(index, ["file", *_SHARD], *least, "max(highest) AS highest")
     new = steps.where("is_new").select("uid", "address")
     named = new.join(F.broadcast(ranges), "uid").where("address BETWEEN lowest AND highest")
@@ -98,7 +101,7 @@ def find_touched(index: DataFrame, steps: DataFrame, evidence: Evidence, judged_
         is_emptied = queue.deleted_ms or any(row["generation"] < generation for generation, _ in queue.purges)
         absences = evidence.stores.list_absences((row["uid"], row["generation"], row["shard"]))
         is_dropped = any(one.at_ms > judged_ms and one.inventory.read_ms > row["since_ms"] for one in absences)
-        if is_emptied or is_dropped or queue.find_missing_ms(row["since_ms"], evidence) or row["window_ms"] is None:
+        if is_emptied or is_dropped or queue.find_missing_ms(row["since_ms"], evidence) or row["first_due_ms"] is None:
             touched.add(row["file"])
     return sorted(touched)
 
@@ -132,6 +135,19 @@ def select_first(index: DataFrame) -> DataFrame:
     """Selects the first message of each group, with the columns that show it as waiting."""
     waits = "is_known", "0L AS deliveries", "'' AS fate", "false AS is_passed"
     return index.selectExpr(*LABELS, "shard", "is_fifo", "is_pool", "sequence", "address", *waits)
+
+
+def select_ages(index: DataFrame, now_ms: int) -> DataFrame:
+    """Selects how many `messages` have waited for each `latency_ms`. It takes those of a group to have come due at a
+    few evenly spaced times between the first and the last."""
+    groups = index.where("is_known").selectExpr("*", f"least(waiting, {_AGES_A_GROUP}) AS parts")
+    due_ms = "(first_due_ms + (last_due_ms - first_due_ms) * part DIV greatest(parts - 1, 1))"
+    ages = groups.selectExpr("*", "explode(sequence(0, parts - 1)) AS part").selectExpr(
+        *LABELS,
+        f"{measure_age(due_ms, now_ms)} AS latency_ms",
+        "waiting * (part + 1) DIV parts - waiting * part DIV parts AS messages",
+    )
+    return ages.where("latency_ms IS NOT NULL")
 
 
 def select_sightings(index: DataFrame) -> DataFrame:

@@ -11,8 +11,9 @@ that is kept out of the batches.
 State n follows from state n-1 and the files alone, so a batch that runs again after a crash has the same result.
 
 Planning a Spark job costs more than the rows of a usual batch do. So such a batch has few, after the one that decodes
-its files: survey the queues, judge, inspect the result, write the open steps, count, and write the closed messages and
-their findings. Corrections, FIFO groups, a backlog and notable findings add theirs only when they occur.
+its files: survey the queues, judge, inspect the result, write the open steps, count, write the closed messages and
+their findings, and write the waits. Corrections, FIFO groups, a backlog and notable findings add theirs only when they
+occur.
 """
 
 from collections.abc import Callable, Sequence
@@ -58,6 +59,7 @@ from spark_jobs.stream.migration import read_counts, read_steps
 from spark_jobs.stream.order import Marks
 from spark_jobs.stream.tables import SCHEMAS, TableChanges
 from spark_jobs.stream.verdicts import sum_windows, write_verdicts
+from spark_jobs.stream.waits import write_waits
 
 LISTED_MAX = 1_000
 _IS_LISTED = kind_in(Kind.LOST, Kind.PERHAPS_ENDED)
@@ -104,7 +106,8 @@ class Batch:
         prior = self._read_prior_findings(reopened)
         messages, found = self._find(judged, parked, prior)
         sizes, shown = self._inspect(messages, found, parked)
-        self._keep_open(messages, parked, census.select_unsettled(steps, judged.evidence), sizes.parkable_messages)
+        unsettled = census.select_unsettled(steps, judged.evidence)
+        places = self._keep_open(messages, parked, unsettled, sizes.parkable_messages)
         enter_stage(Stage.COUNTING)
         changes = self._count(messages, found, judged.queues, parked, reopened, sizes)
 
@@ -121,6 +124,7 @@ class Batch:
         enter_stage(Stage.WRITING)
         self._write_verdicts(changes)
         self._write_tables(messages, found, sizes)
+        self._write_waits(messages, places)
         self._write_losses(found, reopened, has_losses=bool(rows["lost"]))
         return replace(self.now, version=VERSION, replaced=self.tables.replaced)
 
@@ -238,18 +242,24 @@ class Batch:
         )
         return _Sizes(**rows.pop("messages")[0], **rows.pop("findings")[0]), rows
 
-    def _keep_open(self, messages: DataFrame, parked: DataFrame | None, censuses: DataFrame, parkable: int) -> None:
-        """Writes these censuses and the steps of open messages, and parks the waiting ones if they are many."""
+    def _keep_open(
+        self, messages: DataFrame, parked: DataFrame | None, censuses: DataFrame, parkable: int
+    ) -> DataFrame | None:
+        """Writes these censuses and the steps of open messages, and parks the waiting ones if they are many. Returns
+        the `file` of each `address` that it has parked, if any."""
+        places = None
         can_park, still_open = backlog.can_park(self.now.settled_ms), messages.where("NOT is_closed")
         indexes = [parked] if parked and not (self.now.taken_back and parked.isEmpty()) else []
         if parkable >= backlog.MESSAGES_A_FILE:
             folder = f"{self.here.output}/backlog"
-            indexes.append(backlog.park(messages.where(can_park), parkable, folder, self.here.number))
+            index, places = backlog.park(messages.where(can_park), parkable, folder, self.here.number)
+            indexes.append(index)
             still_open = still_open.where(f"NOT ({can_park})")
         if has_backlog := bool(indexes):
             self.here.write("backlog", union_all(local_frame(self.here.spark, [], backlog.INDEX), *indexes))
         self.here.write("open", union_all(still_open.selectExpr("inline(steps)"), censuses))
         self.now = replace(self.now, has_backlog=has_backlog)
+        return places
 
     def _count(
         self,
@@ -262,14 +272,18 @@ class Batch:
     ) -> pa.Table:
         """Stores the new counts, enters the figures into the metadata, and returns how the windows have changed."""
         ordered = union_all(messages, backlog.select_first(parked)) if parked else messages
-        of_shares = [entries.select_placed(ordered, self.then.settled_ms), entries.select_counts(messages, found)]
+        of_shares = [
+            entries.select_placed(ordered, self.then.settled_ms),
+            entries.select_counts(messages, found, self.now.latest_ms),
+        ]
         of_queues = [
             entries.select_windows(messages, found if sizes.notable_findings else None),
             entries.select(queues, Entry.CLOSED, *CALL_COUNTS),
         ]
         if parked:
             of_shares += [
-                entries.select(parked.where("is_known"), Entry.OPEN, "waiting", "waiting AS acknowledged", by=LABELS)
+                entries.select(parked.where("is_known"), Entry.OPEN, "waiting", "waiting AS acknowledged", by=LABELS),
+                entries.select_ages(backlog.select_ages(parked, self.now.latest_ms)),
             ]
             of_queues += [entries.select(parked, Entry.OPEN_WINDOW, "window_ms", "waiting AS sent", "waiting AS open")]
         if reopened:
@@ -322,6 +336,15 @@ class Batch:
         else:
             self.here.write("findings", FINDINGS.empty_table())
         self.now = replace(self.now, provisional=names)
+
+    def _write_waits(self, messages: DataFrame, places: DataFrame | None) -> None:
+        index = None
+        if self.now.has_backlog:
+            index = self.here.read("backlog", backlog.INDEX)
+        elif self.then.has_backlog:
+            index = local_frame(self.here.spark, [], backlog.INDEX)
+        names = write_waits(self.tables, messages, index, places, self.now.latest_ms)
+        self.now = replace(self.now, provisional=[*self.now.provisional, *names])
 
     def _write_losses(self, found: DataFrame, reopened: Reopened | None, *, has_losses: bool) -> None:
         tables, lost = self.tables, found.where(f"is_closed AND {_IS_LISTED}").select(_LISTED)

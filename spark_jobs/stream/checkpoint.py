@@ -45,7 +45,7 @@ class StateMetadata(Coverage):
     replaced: list[str] = field(default_factory=list)
     """The files of the published tables that this batch replaces."""
     provisional: list[str] = field(default_factory=list)
-    """The published files with the findings of open messages, which the next batch replaces."""
+    """The published files with the findings and waits of open messages, which the next batch replaces."""
     smallest_share: tuple[int, int] | None = None
     """The next batch forgets the totals of smaller shares (`spark_jobs.stream.totals`)."""
     compacted_hour: str = ""

@@ -44,13 +44,14 @@ def compact_hours(tables: TableChanges, before_ms: int, stage: str) -> bool:
 def _choose_files(tables: TableChanges, before_ms: int) -> Iterator[list[str]]:
     """Yields the sets of files that become one file each."""
     replaced = set(tables.replaced)
-    for table in ("events", "messages", "findings"):
+    for table in ("events", "messages", "findings", "waits"):
         for partition in sorted(tables.list_partitions(table, before_ms - _REACH_MS, before_ms - HOUR_MS)):
             sizes: dict[str, dict[str, int]] = defaultdict(dict)
             listed = files.list_files(tables.output, f"{table}/{partition}/part-*.parquet")
             for file in sorted(listed, key=lambda file: file.modified_ms):
                 name = f"{table}/{partition}/{basename(file.key)}"
-                if name not in replaced and file.size < BYTES_MAX // 2:
+                is_final = table != "waits" or parse_closed_hour(name)
+                if is_final and name not in replaced and file.size < BYTES_MAX // 2:
                     sizes[parse_closed_hour(name)][name] = file.size
             for closed_hour, own in sizes.items():
                 if closed_hour < name_hour(before_ms):

@@ -23,11 +23,12 @@ from spark_jobs.checks.figures import HOUR_MS
 from spark_jobs.checks.findings import FINDINGS
 from spark_jobs.checks.messages import add_steps
 from spark_jobs.checks.retries import pair_copies
+from spark_jobs.checks.waits import WAITS
 from spark_jobs.common.staging import aggregate, materialize, to_spark, union_all
 from spark_jobs.journal.integrity import NEVER_MS, FileSummary
 from spark_jobs.journal.tables import DEFAULTS, EVENTS, MISSING, select_steps, sent_at_ms
 from spark_jobs.stream.checkpoint import StateMetadata
-from spark_jobs.stream.tables import TableChanges, name_partition
+from spark_jobs.stream.tables import ADDRESS_MS, TableChanges, name_partition
 
 Span = tuple[int, int]
 
@@ -122,4 +123,7 @@ def reopen(
     tables.append("messages", with_times(rows.join(wanted, "address", "left_anti")).drop("timeline"))
     found = tables.read_files(to_spark(FINDINGS), tables.give_up("findings", hours, messages))
     tables.append("findings", select_findings(found.join(messages, "address", "left_anti")))
+    if names := tables.give_up("waits", hours, messages):
+        others = tables.read_files(to_spark(WAITS), names).join(messages, "address", "left_anti")
+        tables.append("waits", others.select(WAITS.names), ADDRESS_MS)
     return Reopened(messages, materialize(found.join(messages, "address", "left_semi"), f"{stage}/retracted"))

@@ -17,7 +17,7 @@ from spark_jobs.checks.order import IS_PLACED
 from spark_jobs.common.staging import union_all
 from spark_jobs.journal.tables import QUEUE, to_arrow
 from spark_jobs.stream.order import Placed
-from spark_jobs.stream.totals import COUNTED_KINDS
+from spark_jobs.stream.totals import COUNTED_KINDS, STILL_WAITING
 
 ENTRIES = pa.unify_schemas(
     [to_arrow({"account": str, "queue": str, "uid": int, "kind": str, "data": str}), to_arrow(Placed)]
@@ -54,19 +54,27 @@ def select(rows: DataFrame, kind: Entry, *columns: str, by: Sequence[str] = QUEU
     return rows.selectExpr(*by, f"'{kind}' AS kind", _to_data(*columns))
 
 
-def select_counts(messages: DataFrame, found: DataFrame, sign: int = 1) -> DataFrame:
-    """Counts the messages and their findings by LABELS. The sign -1 retracts what was counted before."""
+def select_counts(messages: DataFrame, found: DataFrame, now_ms: int | None = None, sign: int = 1) -> DataFrame:
+    """Counts the messages and their findings by LABELS, with the ages at `now_ms` of those that wait. The sign -1
+    retracts what was counted before."""
     by, kind = [*LABELS, "is_closed"], f"if(is_closed, '{Entry.CLOSED}', '{Entry.OPEN}') AS kind"
     waiting = f"count_if({IS_WAITING} AND NOT is_passed) AS waiting"
-    fates = count_messages(messages, by, HOUR_MS, waiting, f"count_if({IS_LATE}) AS late")
+    fates = count_messages(messages, by, HOUR_MS, now_ms, waiting, f"count_if({IS_LATE}) AS late")
+    hour = f"coalesce(from_ms, {STILL_WAITING}) AS from_ms"
     sums = _apply_sign(sign, *FATES, "waiting", "late", "messages", "latency_sum")
     repeats = count_redeliveries(messages.selectExpr(*by, "inline(redeliveries)"), by)
     of_finding = f"to_json(map(replace(kind, ' ', '_'), {sign} * amount)) AS data"
     return union_all(
-        fates.selectExpr(*LABELS, kind, _to_data("from_ms", "latency_ms", "latency_max", *sums)),
+        fates.selectExpr(*LABELS, kind, _to_data(hour, "latency_ms", "latency_max", *sums)),
         repeats.selectExpr(*LABELS, kind, _to_data(*_apply_sign(sign, *REASONS))),
         found.where(kind_in(*COUNTED_KINDS)).selectExpr(*LABELS, of_finding, kind),
     )
+
+
+def select_ages(ages: DataFrame) -> DataFrame:
+    """Makes an entry of each row, which says how many waiting `messages` have an age of `latency_ms`."""
+    sums = "latency_ms AS latency_max", "latency_ms * messages AS latency_sum"
+    return select(ages, Entry.OPEN, f"{STILL_WAITING} AS from_ms", "latency_ms", "messages", *sums, by=LABELS)
 
 
 def select_windows(messages: DataFrame, found: DataFrame | None, sign: int = 1) -> DataFrame:

@@ -50,6 +50,8 @@ KEEP_MS = 3 * DAY_MS
 POLL_S = 10
 IDLE_MS_MAX = 1_800_000
 """An idle stream runs a batch after this long, which counts the empty receives and stores the offset."""
+WAITING_IDLE_MS_MAX = 300_000
+"""The same while messages wait, whose ages only a batch brings up to date."""
 _ATTEMPTS = 3
 
 
@@ -126,7 +128,8 @@ class Stream:
             is_quiet = len(read) == len(new) and not any(then.census.has_news(file) or file.bad for file in read)
             is_same = (now.list_doubts(), now.faults) == (then.list_doubts(), then.faults)
             is_same &= not follow_set_backs(then.files, [*self._idle.values(), *read])[1]
-            if is_at_rest and is_quiet and is_same and now.latest_ms < then.latest_ms + IDLE_MS_MAX:
+            idle_ms = WAITING_IDLE_MS_MAX if is_at_rest and then.figures["totals"]["waiting"] else IDLE_MS_MAX
+            if is_at_rest and is_quiet and is_same and now.latest_ms < then.latest_ms + idle_ms:
                 self._idle |= {file.path: file for file in read}
                 return self._publish(now)
         for path, error in self._run_batch(listing).items():

@@ -10,6 +10,8 @@ complete state changes the tables, in steps that may be repeated, so a crash nei
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass, field
+from posixpath import basename
+from time import time
 
 import pyarrow as pa
 from pyspark.sql import DataFrame, SparkSession
@@ -20,10 +22,11 @@ from spark_jobs.checks.accounts import WINDOW, WINDOWS
 from spark_jobs.checks.figures import HOUR_MS
 from spark_jobs.checks.findings import COLUMNS, FINDINGS
 from spark_jobs.checks.messages import add_steps
+from spark_jobs.checks.waits import WAITS
 from spark_jobs.common import files
 from spark_jobs.common.parquet import NO_HOUR, TIMESTAMP, add_timestamps, write_table
 from spark_jobs.common.staging import hour_of, name_hour, read_parquet, write_hours
-from spark_jobs.journal.tables import EVENTS, to_arrow
+from spark_jobs.journal.tables import EVENTS, sent_at_ms, to_arrow
 
 SCHEMAS = {
     "events": add_timestamps(EVENTS, "time"),
@@ -35,17 +38,28 @@ SCHEMAS = {
     "verdicts": add_timestamps(WINDOWS.insert(len(WINDOW), pa.field("verdict", pa.string())), "window_start"),
     "lost": pa.schema(FINDINGS.field(name) for name in (*COLUMNS, "message_id") if name != "amount"),
     "bad_lines": to_arrow({"path": str, "text": str}),
+    "waits": WAITS,
 }
 TABLES = tuple(SCHEMAS)
+ADDRESS_MS = f"coalesce({sent_at_ms()}, 0)"
+"""The SQL for the time by which `waits` is divided into hours."""
+OPEN_WAITS = "part-00000-open-"
+_UNCLOSED = (OPEN_WAITS, "part-00000-parked-")
+"""How the names of the files begin whose messages are not closed (`spark_jobs.stream.waits`)."""
+_OF_MESSAGES = ("messages", "waits")
 _BY_BATCH = ("lost", "bad_lines")
 _CLOSED_HOUR = re.compile(r"\.(\d{4}-\d\d-\d\d-\d\d)\.parquet$")
 
 
 def create_tables(output: str) -> None:
     """Gives each table an empty file, so that it can be queried before it has a row. Spark takes a table's columns from
-    its first file, which is this one, so they are the present ones after an upgrade too. Idempotent."""
+    its first file, which is this one, so they are the present ones after an upgrade too. That of `waits` is in the hour
+    in which the table began. Idempotent."""
     for table, schema in SCHEMAS.items():
         partition = "batch=-1" if table in _BY_BATCH else NO_HOUR
+        if table == "waits":
+            begun = files.find(output, "waits/hour=*/part-00000-empty.parquet")
+            partition = begun[0].split("/")[-2] if begun else name_partition(int(time() * 1_000))
         written = write_table(f"{output}/stage", schema.empty_table())
         files.move(written, f"{output}/{table}/{partition}/part-00000-empty.parquet")
 
@@ -81,13 +95,17 @@ class TableChanges:
         """Marks all files of the partition as replaced."""
         self.replaced += _list(self.output, f"{table}/{partition}")
 
-    def append(self, table: str, rows: DataFrame) -> None:
-        """Adds the rows to the hours of their windows."""
-        write_hours(rows, f"{self.new}/{table}", hour_of("window_ms"))
+    def append(self, table: str, rows: DataFrame, time_ms: str = "window_ms") -> None:
+        """Adds the rows to the hours of their windows, or of another time."""
+        write_hours(rows, f"{self.new}/{table}", hour_of(time_ms))
 
     def list_new(self, table: str) -> list[str]:
         """Lists the files that the batch has added to the table so far."""
         return _list(self.new, f"{table}/*")
+
+    def list_published(self, table: str) -> list[str]:
+        """Lists the files that the table had before the batch."""
+        return _list(self.output, f"{table}/*")
 
     def list_partitions(self, table: str, from_ms: int = 0, until_ms: int = 1 << 42) -> set[str]:
         """Lists the published hours of that time."""
@@ -95,11 +113,12 @@ class TableChanges:
         return {name for name in names if name_partition(from_ms) <= name <= name_partition(until_ms)}
 
     def apply(self, settled_ms: int) -> None:
-        """Removes the replaced files from the published tables, and moves the new ones in. A file of messages is named
-        after the hour in which they were closed. Idempotent."""
+        """Removes the replaced files from the published tables, and moves the new ones in. A file of closed messages is
+        named after the hour in which they were closed. Idempotent."""
         files.remove(*(f"{self.output}/{name}" for name in self.replaced))
         for name in _list(self.new, "*/*"):
-            is_closed_now = name.startswith("messages/") and not parse_closed_hour(name)
+            is_closed = name.partition("/")[0] in _OF_MESSAGES and not basename(name).startswith(_UNCLOSED)
+            is_closed_now = is_closed and not parse_closed_hour(name)
             target = add_closed_hour(name, name_hour(settled_ms)) if is_closed_now else name
             files.move(f"{self.new}/{name}", f"{self.output}/{target}")
         files.remove(self.new)
@@ -107,10 +126,11 @@ class TableChanges:
     def expire(self, kept_ms: int) -> None:
         """Removes the events that happened, and the messages that were closed, before the hour of that time."""
         files.remove(*(f"{self.output}/events/{hour}" for hour in self.list_partitions("events", 0, kept_ms - HOUR_MS)))
-        for hour in self.list_partitions("messages", 0, kept_ms - HOUR_MS):
-            names = _list(self.output, f"messages/{hour}")
-            old = [name for name in names if "" < parse_closed_hour(name) < name_hour(kept_ms)]
-            files.remove(*(f"{self.output}/{name}" for name in ([f"messages/{hour}"] if old == names else old)))
+        for table in _OF_MESSAGES:
+            for hour in self.list_partitions(table, 0, kept_ms - HOUR_MS):
+                names = _list(self.output, f"{table}/{hour}")
+                old = [name for name in names if "" < parse_closed_hour(name) < name_hour(kept_ms)]
+                files.remove(*(f"{self.output}/{name}" for name in ([f"{table}/{hour}"] if old == names else old)))
 
 
 def name_partition(time_ms: int) -> str:

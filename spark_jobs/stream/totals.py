@@ -39,6 +39,8 @@ COUNTS = (
 SHARES_MAX = 10_000
 GROUPS_SHOWN = 1_000
 HOURS_KEPT = 48
+STILL_WAITING = -1
+"""Stands for the hour of the first delivery in the latencies of messages that have had none."""
 _OF_SHARES = [name for name in COUNTS if name not in ("never_stored", *CALL_COUNTS)]
 """The other counts are of calls, which have no tenant and no run."""
 _NAMES = frozenset(COUNTS)
@@ -105,12 +107,13 @@ class Totals:
         counts, latencies = self.counts, Counter[int]()
         for own in self.latencies.values():
             latencies.update(own)
+        measured = counts["received"] + sum(self.latencies.get(STILL_WAITING, {}).values())
         return {
             **{name: counts[name] for name in (COUNTS if is_queue else _OF_SHARES)},
             "latency_max": self.latency_max,
             "duplicate_rate": _divide(counts["duplicates"], counts["acknowledged"]),
             **self.measure_order(),
-            "latency_mean": counts["latency_sum"] / counts["received"] if counts["received"] else None,
+            "latency_mean": counts["latency_sum"] / measured if measured else None,
             **_find_percentiles(latencies),
         }
 
@@ -159,7 +162,7 @@ class Summary:
     def to_figures(self) -> dict[str, Any]:
         """Returns its parts of `figures.json`."""
         self._trim()
-        hours = sorted(self.whole.latencies.items())[:GROUPS_SHOWN]
+        hours = sorted(pair for pair in self.whole.latencies.items() if pair[0] != STILL_WAITING)[:GROUPS_SHOWN]
         return {
             "forgets_small_groups": self.smallest_share is not None,
             **self._groups,

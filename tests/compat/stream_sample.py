@@ -35,6 +35,12 @@ def copy_stream(name: str, directory: Path) -> dict:
     return json.loads((directory / "expected.json").read_bytes())
 
 
+def leave_out_ages(monkeypatch) -> None:
+    """Makes the latencies those of delivered messages alone, as in the figures of releases up to 0.10.0."""
+    for module in ("checks.figures", "stream.backlog"):
+        monkeypatch.setattr(f"spark_jobs.{module}.measure_age", lambda *_: "bigint(NULL)")
+
+
 def replace_path(output: Path, old: str, new: str) -> None:
     """Replaces the directory in the text files of a stream's output, and removes their checksums."""
     for path in list(output.rglob("*")):

@@ -111,6 +111,7 @@ class Running(Golden):
         for table, columns, where in (
             ("events", "node number event", "true"),
             ("messages", "address state deliveries", "is_closed"),
+            ("waits", "address message_id publish_id status sent_at due_at ended_at deliveries", "true"),
             ("findings", "address kind status cause", "status IN ('violation', 'undecided', 'explained')"),
             ("verdicts", "queue window_start verdict sent ended open lost undecided explained violations", "true"),
         ):

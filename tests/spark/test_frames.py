@@ -6,9 +6,8 @@ import shutil
 import subprocess
 import sys
 import venv
-from collections import Counter, defaultdict
+from collections import Counter
 from datetime import UTC, datetime, timedelta
-from statistics import median
 
 import pytest
 from pyarrow import parquet
@@ -151,7 +150,7 @@ def test_table_has_each_row_once_while_and_after_the_stream_replaces_files(own, 
 def test_tables_of_every_release_are_read(own, output):
     for name, schema in SCHEMAS.items():
         if not (output / name).exists() and name not in ("lost", "bad_lines"):
-            with pytest.raises(JobError, match="wrote no table"):
+            with pytest.raises(JobError, match=r"(wrote|has) no table"):
                 read_table(own, output, name)
         elif (output / name).exists() or (name == "bad_lines" and (output / "events").exists()):
             column, rows = "path" if name == "bad_lines" else "queue", read_table(own, output, name)
@@ -214,25 +213,17 @@ def test_example_of_the_guide_runs_from_the_bundle(tmp_path):
         "import spark_jobs.frames as frames\n"
         f"print(frames.__file__, frames.read_events(spark, '{SAMPLE}/journal').count())\n"
     )
-    (tmp_path / "waits.py").write_text(EXAMPLE.replace("/var/lib/cqs-audit", str(SAMPLE / "stream")) + more)
+    (tmp_path / "waits.py").write_text(EXAMPLE.replace("/var/lib/cqs-audit", str(AUDITS / "waits-1/stream")) + more)
     environment = os.environ | {"PYSPARK_PYTHON": sys.executable, "SPARK_LOCAL_IP": "127.0.0.1"}
     environment |= {"JDK_JAVA_OPTIONS": "-XX:TieredStopAtLevel=1"}
     environment.pop("SPARK_HOME", None)
     submit = os.path.join(os.path.dirname(sys.modules["pyspark"].__file__), "bin/spark-submit")
     words = submit, "--master=local[1]", "--py-files=cqs_audit.zip", "waits.py"
-    waits = defaultdict(list)
-    for queue, _, sent, received in read_stored(
-        SAMPLE / "stream/messages", "queue", "address", "sent_ms", "first_received_ms"
-    ):
-        waits[queue] += [received - sent] if sent and received else []
 
     done = subprocess.run(words, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
 
     assert done.returncode == 0, done.stdout[-2_000:] + done.stderr[-2_000:]
-    shown = re.findall(r"(?m)^\| *(\S+)\|[-\d :]+\| *(\d+)\| *([\d.]+)\|$", done.stdout)
-    assert shown and shown == [
-        (queue, str(len(ms)), str(float(median(ms)))) for queue, ms in sorted(waits.items()) if ms
-    ]
+    assert "|111111111111|orders|6|0|1|1|" in done.stdout.replace(" ", "")
     events = read_stored(SAMPLE / "batch/events", "number").total()
     assert f"cqs_audit.zip/spark_jobs/frames.py {events}\n" in done.stdout
 

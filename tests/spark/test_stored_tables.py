@@ -20,7 +20,7 @@ COLUMNS = {
 }
 
 
-@pytest.fixture(params=["4d96ef32", "25d5db66", "d1d58268"])
+@pytest.fixture(params=["4d96ef32", "25d5db66", "d1d58268", "waits-1"])
 def sample(request, tmp_path):
     shutil.copytree(AUDITS / request.param, tmp_path, dirs_exist_ok=True)
     for output in ("batch", "stream"):

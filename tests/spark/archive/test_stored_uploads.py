@@ -12,6 +12,7 @@ from cqs.testing.clock import ManualClock
 from spark_jobs.journal.archive import find_first_hour_ms, read_file
 from tests.compat.interface_lists import read_list
 from tests.compat.stored_suite import restrict
+from tests.compat.stream_sample import leave_out_ages
 from tests.compat.upload_sample import copy_uploads, run_stream
 
 pytestmark = pytest.mark.parametrize(
@@ -46,7 +47,7 @@ def test_only_files_that_the_release_had_not_uploaded_are_uploaded(release, tmp_
     assert {path.name for path in root.rglob("*.gz")} == waiting
 
 
-def test_stream_continues_from_a_released_offset_and_watermark(release, spark, tmp_path):
+def test_stream_continues_from_a_released_offset_and_watermark(release, spark, tmp_path, monkeypatch):
     """The file that had failed is read at last, and its lines are behind the watermark."""
     expected = copy_uploads(release, tmp_path)
     for read in (tmp_path / "archive").rglob("*.gz"):
@@ -54,6 +55,7 @@ def test_stream_continues_from_a_released_offset_and_watermark(release, spark, t
             read.write_bytes(gzip.compress(b"A bad line, if the stream reads this file again.\n"))
     shutil.copytree(tmp_path / "later", tmp_path / "archive", dirs_exist_ok=True)
 
+    leave_out_ages(monkeypatch)
     figures = run_stream(spark, tmp_path)
 
     assert (expected["totals"]["acknowledged"], expected["totals"]["late_lines"], expected["gaps"]) == (39, 1, [])

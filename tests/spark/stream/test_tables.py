@@ -27,7 +27,7 @@ def run_guide(spark, output):
     return [spark.sql(one).collect() for one in queries.split(";")[:-1]]
 
 
-def test_tables_have_their_columns_before_the_first_file_and_a_usual_batch_runs_eight_jobs(servers, spark):
+def test_tables_have_their_columns_before_the_first_file_and_a_usual_batch_runs_nine_jobs(servers, spark):
     orders, stream, context = servers.queue("orders"), servers.open_stream(), spark.sparkContext
     assert run_guide(spark, servers.output) == [[], [], []]
     empty = {name: spark.read.parquet(str(servers.output / name)).columns[:-1] for name in TABLES}
@@ -40,7 +40,7 @@ def test_tables_have_their_columns_before_the_first_file_and_a_usual_batch_runs_
     stream.catch_up()
     context.setLocalProperty("spark.jobGroup.id", None)
 
-    assert 0 < len(context.statusTracker().getJobIdsForGroup(group)) <= 8
+    assert 0 < len(context.statusTracker().getJobIdsForGroup(group)) <= 9
     for name in (*MERGED, "verdicts"):
         [hour] = (servers.output / name).glob("hour=2*")
         assert spark.read.parquet(str(hour)).columns == empty[name]
@@ -88,7 +88,8 @@ def test_past_hour_is_merged_through_crashes_and_corrections(servers, monkeypatc
     servers.stream()
 
     assert [len(list_files(table)) for table in MERGED] == [1, 2, 2]
-    assert sorted(map(parse_closed_hour, list_files("messages"))) == ["2026-09-21-14", "2026-09-21-15"]
+    for table in ("messages", "waits"):
+        assert sorted(map(parse_closed_hour, list_files(table))) == ["2026-09-21-14", "2026-09-21-15"]
 
     servers.receive(orders, sent[0])
     servers.wait(180)
