@@ -17,6 +17,7 @@ from cqs.server.runtime import standby
 from cqs.server.runtime.signals import Shutdown
 from cqs.server.runtime.sockets import open_sockets
 from cqs.server.runtime.tls import load_certificate
+from cqs.store.sqlite import catalog
 from cqs.util import failures
 from cqs.util.aio import cancel_all, wait_for_any
 from cqs.util.clock import SystemClock
@@ -183,6 +184,7 @@ class Servers(contextlib.AsyncExitStack):
 
 
 async def test_each_loop_of_one_server(monkeypatch, tmp_path):
+    monkeypatch.setattr(catalog, "list_history_ids", lambda _: {1})  # Only such a file is checked in the background.
     (tmp_path / "uploads").mkdir()
     async with Servers(monkeypatch, tmp_path) as servers:
         receiver = servers.enter_context(Receiver())
