@@ -19,7 +19,7 @@ from cqs.model.queue import Queue, QueueName
 from cqs.model.topic import Topic, TopicName
 from cqs.service.engine import Engine
 from cqs.service.topics.topics import find as find_topic
-from cqs.shapes.identities import CheckAccessRequest, CheckAccessResult
+from cqs.shapes.identities import LEFT_OPEN, CheckAccessRequest, CheckAccessResult
 from cqs.store.backend import Backend
 from cqs.util.net import parse_address
 from cqs.util.search import contains
@@ -109,7 +109,7 @@ def describe_open_conditions(source_ip: str | None, *policies: str) -> str:
     Otherwise returns ""."""
     unknown = (*(() if source_ip else ("aws:SourceIp",)), "aws:UserAgent", "aws:Referer")
     keys = " and ".join(key for key in unknown if any(contains(one, key) for one in policies))
-    return keys and f"A condition on {keys}, which the question leaves open, may decide otherwise for a real call"
+    return keys and f"A condition on {keys}, {LEFT_OPEN}, may decide otherwise for a real call"
 
 
 def _find_action(text: str, service_of_arn: str) -> tuple[str, Action]:

@@ -2,6 +2,9 @@
 
 from cqs.shapes.shape import Output, Shape
 
+LEFT_OPEN = "which the question leaves open"
+"""The words by which the reason of a CheckAccessResult says that a condition may refuse a real call."""
+
 
 class ListUsersRequest(Shape, frozen=True, kw_only=True, gc=False):
     """Asks for one user, or for all if `user_name` is empty."""

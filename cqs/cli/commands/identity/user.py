@@ -274,7 +274,8 @@ def change_policy(
     command,
     "can",
     "Show whether a user may perform an action, and why.\n\nRESOURCE is the name or ARN of a queue or topic, or *. "
-    "The command exits with 1 if the action is not allowed.",
+    "The command exits with 1 if the action is not allowed. If a condition, such as one on the caller's address, "
+    'may still refuse a real call, the answer is "That depends on the call", and the command exits with 0.',
 )
 @click.argument("name")
 @click.argument("action")
@@ -288,9 +289,12 @@ def can(session: IdentitySession, name: str, action: str, resource: str, source_
         user_name=name, action=action, resource=resource, source_ip=source_ip, secure_transport=not no_tls
     )
     answer = session.call(question, shapes.CheckAccessResult)
-    session.report(
-        {"allowed": answer.allowed, "reason": answer.reason}, f"{'Yes' if answer.allowed else 'No'}. {answer.reason}"
-    )
+    is_conditional = answer.allowed and shapes.LEFT_OPEN in answer.reason
+    verdict = "That depends on the call" if is_conditional else "Yes" if answer.allowed else "No"
+    shown = {"allowed": answer.allowed, "conditional": is_conditional, "reason": answer.reason}
+    session.report(shown, f"{verdict}. {answer.reason}")
+    if is_conditional and "aws:SourceIp" in answer.reason:
+        show_warnings(["Give the caller's address with --source-ip to check the condition on it."])
     if not answer.allowed:
         sys.exit(1)
 

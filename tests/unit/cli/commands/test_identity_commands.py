@@ -376,3 +376,18 @@ def test_a_user_is_created_with_a_trust_and_shown_with_its_variables(run: Run, t
     assert run("user", "untrust", "shop", *add[5:], "--subject", "c").exit_code == 3
     assert told("user", "untrust", "shop", "--issuer", "kubernetes")["issuers"] == []
     assert "AWS_ROLE_ARN" not in run("user", "show", "shop").stdout
+
+
+def test_can_says_first_that_a_condition_is_left_open(run, tmp_path):
+    allow = {"Effect": "Allow", "Action": "sqs:SendMessage", "Resource": "*"}
+    deny = allow | {"Effect": "Deny", "Condition": {"IpAddress": {"aws:SourceIp": "192.0.2.0/24"}}}
+    policy = tmp_path / "policy.json"
+    policy.write_text(json.dumps({"Version": "2012-10-17", "Statement": [allow, deny]}))
+    assert run("user", "add", "shop", "--policy", str(policy)).exit_code == 0
+    question = ("user", "can", "shop", "SendMessage", "orders")
+    for address, verdict, code in (("", "That depends on the call", 0), ("10.0.0.1", "Yes", 0), ("192.0.2.1", "No", 1)):
+        done = run(*question, "--source-ip", address)
+        assert (done.stdout.partition(".")[0], done.exit_code) == (verdict, code)
+        assert ("--source-ip" in done.stderr) is (not address)
+        shown = json.loads(run(*question, "--source-ip", address, "-o", "json").stdout)
+        assert (shown["allowed"], shown["conditional"]) == (not code, not address)
