@@ -69,7 +69,10 @@ async def test_a_filter_that_can_not_be_read_moves_nothing(desk, dead):
 
 
 async def test_no_return_is_offered_for_what_was_sent_directly(desk, dead):
-    assert "no queue to return to" in (await desk.post(f"{DEAD}/redrive", preview="matching", without="from")).words
+    asked = await desk.post(f"{DEAD}/redrive", preview="matching", without="from")
+
+    assert (asked.status, "1 message will stay" in asked.words) == (200, True)
+    assert 'id="retarget"' in asked.text and 'id="redrive"' not in asked.text
 
 
 async def test_redrive_of_all_says_that_it_uses_no_filter(desk, dead):

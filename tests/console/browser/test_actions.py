@@ -57,6 +57,12 @@ def test_a_tenant_is_found_paused_limited_and_purged(eye: Eye, sqs: Any) -> None
     page = eye.open(own("steered", "/tenants"))
     page.get_by_role("button", name="Pause acme").click()
     expect(flash(page)).to_have_text("Tenant acme paused.")
+    expect(eye.open(own("steered")).locator("main")).to_contain_text("steered has 1 paused tenant")
+    page.get_by_role("link", name="See the tenants").click()
+    page.get_by_role("button", name="Pause initech").click()
+    expect(flash(page)).to_have_text("Tenant initech paused.")
+    expect(eye.open(own("steered")).locator("main")).to_contain_text("steered delivers nothing: every tenant")
+    eye.open(own("steered", "/tenants"))
 
     page.get_by_label("Name begins with").fill("acme/a")
     page.keyboard.press("Enter")

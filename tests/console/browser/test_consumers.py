@@ -1,4 +1,4 @@
-"""The consumers of a queue in the browser, with an unchanged SDK."""
+"""The consumers and the metric series of a queue in the browser, with an unchanged SDK."""
 
 import boto3
 import pytest
@@ -6,8 +6,10 @@ from botocore.config import Config
 from playwright.sync_api import expect
 
 from tests.console.browser.eye import NARROW
-from tests.console.browser.world import ACCOUNT, make_queue
+from tests.console.browser.world import ACCOUNT, client, make_queue, send
+from tests.sdk.server_process import ServerProcess
 from tests.support.needs import needs
+from tests.support.waiting import wait_until
 
 pytestmark = [needs("chromium", "npm"), pytest.mark.extended]
 
@@ -38,3 +40,33 @@ def test_the_tab_tells_two_releases_apart_and_a_message_names_its_holder(server,
     page = eye.open(f"/q/{ACCOUNT}/invoices/messages/{message['MessageId']}")
     expect(page.get_by_text("a client at 127.0.0.1 (billing-2.0, Boto3/")).to_be_visible()
     sqs.delete_queue(QueueUrl=url)
+
+
+@pytest.fixture
+def crowded(tmp_path):
+    """A server whose two metric series belong to queues that hold one message each."""
+    running = ServerProcess(tmp_path / "data", "--queue-series", "2")
+    running.start()
+    sqs = client(running.url)
+    for number in range(5):
+        send(sqs, make_queue(sqs, f"reply-{number}"), ["reply"])
+    yield running
+    assert running.stop() == 0, running.log
+
+
+def test_a_deep_queue_takes_the_chart_of_a_light_one(crowded, look):
+    sqs, eye = client(crowded.url), look(base=crowded.url)
+    url = make_queue(sqs, "deep")
+    page = eye.open(f"/q/{ACCOUNT}/deep")
+    chart = page.locator("#chart-queue-depth")
+
+    def read_depths():
+        _, *lines = page.request.get(crowded.url + chart.get_attribute("data-chart")).json()["data"]
+        return {depth for line in lines for depth in line}
+
+    assert read_depths() == {None}
+    send(sqs, url, ["job"] * 300)
+
+    wait_until(lambda: 300 in read_depths(), pause_s=0.5)
+    page.reload()
+    expect(chart.locator("canvas")).to_be_visible()

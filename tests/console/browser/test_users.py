@@ -1,5 +1,6 @@
 """Users and keys in a real browser: passwords, confirmations, warnings, and the test of a policy."""
 
+import boto3
 import pytest
 from playwright.sync_api import expect
 
@@ -23,10 +24,11 @@ def fresh(tmp_path):
     assert "console_failed" not in running.log
 
 
-def add_user(eye, name, role, password=""):
+def add_user(eye, name, role, password="", account=ACCOUNT):
     page = eye.open("/users")
     page.get_by_label("Name").fill(name)
     page.get_by_label("Role").select_option(role)
+    page.get_by_role("textbox", name="Account").fill(account)
     page.get_by_label("Console password").fill(password)
     page.get_by_role("button", name="Add user").click()
     return page
@@ -97,6 +99,41 @@ def test_a_reader_logs_in_on_an_outdated_page_and_changes_the_password(fresh, lo
     page.get_by_role("button", name="Change password").click()
     expect(page.get_by_role("status").first).to_contain_text("Your password was changed")
     expect(page.locator("h1")).to_have_text("Overview")
+
+
+def test_a_search_leads_to_another_account_and_names_a_deleted_user(fresh, look, request):
+    eye, other = look(base=fresh.url), "111122223333"
+    log_in(add_user(eye, "root", "administrator", PASSWORD), "root", PASSWORD)
+    expect(eye.page.locator("h1")).to_have_text("Overview")
+    page = add_user(eye, "shop", "operator", account=other)
+    page.get_by_label("Create", exact=True).fill("orders")
+    page.get_by_label("Send", exact=True).fill("orders")
+    page.get_by_role("button", name="Save policy").click()
+    expect(page.locator("main > .note")).to_contain_text("shop has a new policy now.")
+    page.get_by_role("button", name="New key").click()
+    expect(page.locator("dd.secret")).to_have_count(2)
+    key, secret = (text.split()[0] for text in page.locator("dd.secret").all_inner_texts())
+    page.close()
+    assert fresh.stop() == 0
+    signed = ServerProcess(fresh.data_dir, "--auth", "signed")  # An open server does not tell senders apart.
+    signed.start()
+    request.addfinalizer(signed.stop)
+    sqs = boto3.Session(key, secret, region_name="us-east-1").client("sqs", endpoint_url=signed.url)
+    sent = sqs.send_message(QueueUrl=sqs.create_queue(QueueName="orders")["QueueUrl"], MessageBody="tea")
+
+    eye = look(base=signed.url)
+    log_in(eye.open("/"), "root", PASSWORD)
+    expect(eye.page.locator("h1")).to_have_text("Overview")
+    page = eye.open("/users/shop")
+    page.get_by_label("to continue").fill("shop")
+    page.get_by_role("button", name="Delete user").click()
+    expect(page.locator("h1")).not_to_have_text("shop")
+    eye.open(f"/search?id={sent['MessageId']}")
+    expect(page.locator("main")).to_contain_text(f"Only the queues of account {ACCOUNT} were searched.")
+    page.locator("main").get_by_role("link", name=other).click()
+    expect(page.get_by_role("link", name="in orders")).to_be_visible()
+    expect(page.locator(".life").first).to_contain_text("by shop (deleted)")
+    page.close()
 
 
 def test_a_trust_is_added_and_removed(fresh, look):
