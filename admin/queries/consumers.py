@@ -13,6 +13,8 @@ from ..context import RequestContext
 from ..render.formats import counted, duration
 from .queue_list import get_counts
 
+_NOT_DELETING = "receives messages and never deletes them"
+
 
 def restrict(context: RequestContext, consumer: Consumer) -> Consumer:
     """Returns the consumer without its address, if the viewer may only read."""
@@ -48,5 +50,5 @@ def find_consumer_problems(context: RequestContext, queue: Queue) -> list[str]:
     if failing := sorted(engine.metrics.consumers.not_deleting.get(queue.uid, ())):
         who = describe(context, failing[0]) if context.may_on_queue("ListConsumers", queue) else "a consumer"
         others = f" So {'does' if len(failing) == 2 else 'do'} {counted(len(failing) - 1, 'other')}."
-        problems.append(f"{queue.name}: {who} receives messages and never deletes them.{others if failing[1:] else ''}")
+        problems.append(f"{queue.name}: {who} {_NOT_DELETING}.{others if failing[1:] else ''}")
     return problems

@@ -129,7 +129,7 @@ def test_a_search_leads_to_another_account_and_names_a_deleted_user(fresh, look,
     page.get_by_role("button", name="Delete user").click()
     expect(page.locator("h1")).not_to_have_text("shop")
     eye.open(f"/search?id={sent['MessageId']}")
-    expect(page.locator("main")).to_contain_text(f"Only the queues of account {ACCOUNT} were searched.")
+    expect(page.locator("main")).to_contain_text(f"This search covered only the queues of account {ACCOUNT}.")
     page.locator("main").get_by_role("link", name=other).click()
     expect(page.get_by_role("link", name="in orders")).to_be_visible()
     expect(page.locator(".life").first).to_contain_text("by shop (deleted)")

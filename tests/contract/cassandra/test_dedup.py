@@ -159,7 +159,7 @@ class TestClaimsOfSeveralNodes(OnTwoNodes):
         await claim(store, queue, Wanted("", "d", lost.address))
         append, store.messages.append = store.messages.append, None  # type: ignore[assignment,method-assign]
 
-        async def slow(storage_id: int, messages: list[Message], *, confirmed_s: int) -> None:
+        async def slow(storage_id: int, messages: list[Message], *, confirmed_s: int, **_) -> None:
             clock.advance_ms(PENDING_MS)
             await send(other, queue, make, "d")
             await append(storage_id, messages, confirmed_s=confirmed_s)
@@ -213,7 +213,7 @@ class TestClaimsOfSeveralNodes(OnTwoNodes):
         await claim(store, queue, Wanted("", "d", message.address))
         append = store.messages.append
 
-        async def unanswered(storage_id: int, messages: list[Message], *, confirmed_s: int) -> None:
+        async def unanswered(storage_id: int, messages: list[Message], *, confirmed_s: int, **_) -> None:
             await append(storage_id, messages, confirmed_s=confirmed_s)
             raise OutcomeUnknown("made up by a test")
 

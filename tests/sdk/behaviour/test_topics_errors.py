@@ -44,7 +44,7 @@ def list_bad_topics(topic, fifo):
         (topic, "SignatureVersion", "3", "SignatureVersion"),
         *((topic, "MaximumMessageSize", bad, "MaximumMessageSize") for bad in ("1023", "1048577", "x")),
         *((topic, "Policy", bad, "Policy Error: ") for bad in ("{", "[]", '{"Statement": [{"Effect": "Maybe"}]}')),
-        (fifo, "ArchivePolicy", '{"MessageRetentionPeriod": 1}', "ArchivePolicy: This server does not support it"),
+        (fifo, "ArchivePolicy", '{"Period": 1}', "ArchivePolicy: JSON contains invalid field"),
     ]:
         given = {"TopicArn": target, "AttributeName": attribute, "AttributeValue": value}
         yield "set_topic_attributes", given, invalid(text)
