@@ -135,7 +135,7 @@ class TestStore(OnCassandra):
         move = moved(make, message)
         append = store.messages.append
 
-        async def frozen(storage_id: int, messages: Sequence[Message]) -> None:
+        async def frozen(storage_id: int, messages: Sequence[Message], **_) -> None:
             assert await store.save(purged(target))
             await append(storage_id, messages)
 
@@ -192,7 +192,7 @@ class TestClaims(OnCassandra):
         other = CassandraStore(home.options, ManualClock(clock.now_ms() + PENDING_MS))
         await other.open()
 
-        async def slow(storage_id: int, messages: list[Message], *, confirmed_s: int) -> None:
+        async def slow(storage_id: int, messages: list[Message], *, confirmed_s: int, **_) -> None:
             clock.advance_ms(PENDING_MS - SKEW_MS_MAX // 2)
             (claim,) = await other.claim(queue, [Wanted("", "d", make.address())], 300_000)
             assert claim.is_new
@@ -235,7 +235,7 @@ class TestClaims(OnCassandra):
 
         append = store.messages.append
 
-        async def slow(storage_id: int, messages: list[Message], *, confirmed_s: int) -> None:
+        async def slow(storage_id: int, messages: list[Message], *, confirmed_s: int, **_) -> None:
             await append(storage_id, messages, confirmed_s=confirmed_s)
             clock.advance_ms(PENDING_MS)
 
