@@ -1,7 +1,7 @@
 """A program that follows the last release's manual keeps working: everything that is listed in interface/ exists.
 
 The lists hold what that manual shows, or refers to: `--help`, the chart's values.yaml and the pages of metrics. To
-remove an entry is a break, which needs its upgrade step in the changelog. The streaming audit's routes and metrics are
+remove an entry is a break, which needs its step in the guide to upgrading. The streaming audit's routes and metrics are
 checked in tests/spark.
 """
 
