@@ -205,7 +205,7 @@ def _arguments(given: Sequence[str] | None, prog: str = _PROG) -> argparse.Names
         type=location,
         action="append",
         metavar="FOLDER",
-        help="replay the traffic in this journal directory or journal_url",
+        help="play the traffic in this journal directory or journal_url",
     )
     parser.add_argument(
         "--messages",
@@ -220,13 +220,13 @@ def _arguments(given: Sequence[str] | None, prog: str = _PROG) -> argparse.Names
         help="speed of --recorded as a multiple of the original speed; 0 means as fast as possible",
     )
     for name in ("since", "until"):
-        about = f"replay what was recorded {name} this time, such as 2026-11-29T06:00:00Z, or 8h for 8 hours ago"
+        about = f"play what was recorded {name} this time, such as 2026-11-29T06:00:00Z, or 8h for 8 hours ago"
         parser.add_argument(f"--{name}", type=parse_time, metavar="TIME", help=about)
     parser.add_argument(
         "--queues",
         action="append",
         metavar="PATTERN",
-        help="replay only the queues that match a pattern, such as 'orders-*'",
+        help="play only the queues that match a pattern, such as 'orders-*'",
     )
     parser.add_argument(
         "--prompt-consumers",
@@ -294,7 +294,7 @@ def _arguments(given: Sequence[str] | None, prog: str = _PROG) -> argparse.Names
 def _reject_ignored(options: argparse.Namespace) -> None:
     """Rejects options that would have no effect. Raises JobError."""
     if options.recorded and (options.quit is not None or options.drop is not None):
-        raise JobError("--quit and --drop go with --workload: a recorded journal is replayed without faults.")
+        raise JobError("--quit and --drop go with --workload: a recorded journal is played without faults.")
     if options.recorded and options.messages is not None:
         raise JobError("--messages goes with --workload: choose a part of a recording by --since, --until or --queues.")
     for name in ("speed", "since", "until", "queues", "prompt_consumers"):
@@ -436,7 +436,7 @@ def _play_recording(run: Run, target: Target, recording: Recording) -> None:
     options, recorded = run.options, recording.performance
     length = f", {recording.length_ms / 1_000 / options.speed:.0f} s long," if options.speed else ""
     what = f"{counted(recorded.sent, 'message')} of {', '.join(options.recorded)}{length}"
-    _log(f"replaying {what} against {' and '.join(target.endpoints)}")
+    _log(f"playing {what} against {' and '.join(target.endpoints)}")
     played = Replay(run.name, recording.plan, target.endpoints, read_access(), options.speed, options.prompt_consumers)
     replay_recorded(recording.calls, played, run.observations, _log)
 

@@ -35,7 +35,7 @@ _TEXTS = {
     Note.LATE_DUPLICATE: "A repeated send was left out, because the deduplication window was about to end",
     Note.LARGE_ATTRIBUTES: "A message's attributes were cut to half the largest size",
     Note.LONG_SCRIPT: "A message was deleted at once, because its recorded attempts do not fit in its body",
-    Note.GROUP_WAIT: "A send waited for earlier ones of its FIFO group, which a replay sends one by one",
+    Note.GROUP_WAIT: "A send waited for earlier ones of its FIFO group, which a load test sends one by one",
     Note.MANY_RECEIVES: "A receive was left out, because too many of its queue were unanswered",
     Note.PAUSE: "A task put off a receive, because it held too many messages",
 }

@@ -105,7 +105,7 @@ def read_recording(
     events = materialize(events.withColumn("queue", F.expr("concat(account, '/', queue)")), f"{stage}/events")
     if events.where(event_in(EventName.SENT)).isEmpty():
         chosen = "" if part == Selection() else " in the chosen time and queues"
-        raise NoJournal(f"No message was sent{chosen} according to {source}: there is nothing to replay.")
+        raise NoJournal(f"No message was sent{chosen} according to {source}: there is nothing to play.")
     publishes = events.limit(0)
     if journal.publishes is not None:
         publishes = materialize(journal.publishes.where(is_within), f"{stage}/publishes")

@@ -55,7 +55,7 @@ def test_a_standby_that_holds_nothing_refuses_and_names_the_active_server_until_
     assert "second" in first.get("/ADMIN/nodes")[1]
     (Path(settings["CQS_DATA_DIR"]) / "messages.db").touch()
     code, told = run(settings, "doctor", "--port", second.endpoint.rpartition(":")[2])
-    assert (code, "listens on it, and stands by" in told, "an embedded server's" in told) == (0, True, True)
+    assert (code, "listens on it, and stands by" in told, "a server on SQLite" in told) == (0, True, True)
     assert "pair: first is active; standing by: second" in told
     assert "The servers differ in declared queues or topics" in told
     wait_until(lambda: "The servers differ" in first.get("/ready")[1])

@@ -115,7 +115,7 @@ def test_folder_to_play_or_to_read_that_is_not_there_is_told(option: str, tmp_pa
 def test_faults_of_a_recorded_journal_are_refused(fault: str, tmp_path: Path, capsys: Told) -> None:
     line = told_by(proof.main, ["--recorded", str(tmp_path), fault, "0.1"], capsys)
 
-    assert line == "audit: --quit and --drop go with --workload: a recorded journal is replayed without faults."
+    assert line == "audit: --quit and --drop go with --workload: a recorded journal is played without faults."
 
 
 @pytest.mark.parametrize("server", [[], ["--endpoint", "http://127.0.0.1:1", "--journal", "j"]])
@@ -235,7 +235,7 @@ def test_journal_without_a_send_is_told(shared_session: None, tmp_path: Path, ca
     assert proof.main(given) == 2
 
     assert capsys.readouterr().err == (
-        f"audit: No message was sent according to {tmp_path / 'journal'}: there is nothing to replay.\n"
+        f"audit: No message was sent according to {tmp_path / 'journal'}: there is nothing to play.\n"
     )
 
 

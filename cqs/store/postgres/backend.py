@@ -170,7 +170,7 @@ class PostgresBackend(Backend):
 
     def check_files(self) -> list[Finding]:
         file = resolve_data_dir(self._config.storage) / FILE_NAME
-        text = "it is an embedded server's, and its queues, messages and users are not served"
+        text = "it belongs to a server on SQLite, and its queues, messages and users are not served"
         to_do = "move them as docs/guides/setups.md says, then delete it; or name another data_dir"
         return [warning(f"database {file}", text, to_do)] if os.path.exists(file) else []
 

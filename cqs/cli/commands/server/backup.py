@@ -1,4 +1,4 @@
-"""`cqs backup`: writes a verified copy of the SQLite store of a single ("embedded") server.
+"""`cqs backup`: writes a verified copy of the SQLite store of one server.
 
 Data keys encrypt the messages. They are in the backup, encrypted by the master key, which is kept elsewhere.
 """

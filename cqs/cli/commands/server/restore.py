@@ -1,4 +1,4 @@
-"""`cqs restore`: installs a backup as the SQLite store of a single ("embedded") server."""
+"""`cqs restore`: installs a backup as the SQLite store of one server."""
 
 from functools import partial
 from pathlib import Path
