@@ -143,7 +143,7 @@ def test_manual_adds_up_a_set_up_and_names_a_failure() -> None:
 
     text = insert_totals(MANUAL.read_text(), [passed, failed])
 
-    assert f"|A pair on PostgreSQL|1 of 2|3,998|2|24|6|0|\n\nFAILED: {failed.name}: 2 lost, at most 0.\n" in text
+    assert f"|A pair|1 of 2|3,998|2|24|6|0|\n\nFAILED: {failed.name}: 2 lost, at most 0.\n" in text
     assert "|One server|" not in text and "## Soak" in text
 
 

@@ -70,7 +70,7 @@ def test_metrics_exist() -> None:
 
 
 def test_the_tests_of_the_guarantees_exist() -> None:
-    named = set(re.findall(r"`(test_\w+)`", (ROOT / "docs/design/testing.md").read_text()))
+    named = set(re.findall(r"`(test_\w+)`", (ROOT / "tests/README.md").read_text()))
     code = "".join(path.read_text() for path in (ROOT / "tests").rglob("*.py"))
 
     assert len(named) > 15
