@@ -37,7 +37,7 @@ from msgspec.structs import replace
 
 from cqs.auth.encryption import KEY_BYTES, Cipher, DecryptionFailed
 from cqs.errors import IdentityError, StoreUnavailable
-from cqs.model.features import ENCRYPTED_MESSAGES, ENCRYPTED_QUEUES, SEALED_SECRETS, Feature, require_nothing
+from cqs.model.features import ENCRYPTED_MESSAGES, SEALED_SECRETS, Feature, require_nothing
 from cqs.model.identity import DataKey, Identities, RewrappedKeys, SealingKeys
 from cqs.store.identity import IdentityStore, MemoryIdentities, Record
 
@@ -142,8 +142,7 @@ class KeyRing:
 
     async def choose_data_key(self) -> None:
         """Chooses the data key for new messages, and adds one if none may encrypt. Concurrent callers share one
-        attempt, and go on in the order in which they came. Raises UnsupportedOperation while a server is alive that
-        the store's first key would mislead."""
+        attempt, and go on in the order in which they came."""
         adding = self._adding
         if adding is None or adding.done():
             adding = self._adding = asyncio.create_task(self._find_or_add_data_key())
@@ -252,7 +251,6 @@ class KeyRing:
     async def _find_or_add_data_key(self) -> Wrapped:
         is_first = not self.stored.data_keys
         if is_first and self._is_on_request:
-            await self._require(ENCRYPTED_QUEUES)
             await self._require(ENCRYPTED_MESSAGES)
         key = await self._find_or_add(self._list_own_data_keys, self._generate_data_key)
         if is_first:

@@ -73,8 +73,7 @@ _TRIES_MAX = 10
 _MAKE_EQUAL = "edit the file, or change the user in the console or with `cqs user`"
 _SAY_WHAT = (
     'it does not say what the user may do. Name that, as in send = ["orders"], or write its role and '
-    "full_access = true. While a server of 0.9.0 reads this file, write full access as "
-    """policy = '{"Statement": {"Effect": "Allow", "Action": "*", "Resource": "*"}}'."""
+    "full_access = true."
 )
 
 

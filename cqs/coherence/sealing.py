@@ -31,7 +31,7 @@ from cqs.auth.encryption import Cipher, DecryptionFailed
 from cqs.auth.key_ring import KeyRing, UnknownDataKey, read_key_id
 from cqs.cache.interface import CONTENT_BYTES_MAX, Entry, QueueCache, Received, Residency, Taken, TakeRequest
 from cqs.coherence.registry import Registry
-from cqs.errors import OutcomeUnknown, UnsupportedOperation
+from cqs.errors import OutcomeUnknown
 from cqs.model import ids, limits
 from cqs.model.identity import Identities
 from cqs.model.message import SEALED_BODY, Attribute, Message
@@ -42,8 +42,6 @@ from cqs.store.interface import Claim, Move, Store, Wanted
 from cqs.telemetry.metrics.timed import wrapped
 from cqs.util.clock import Clock, SystemClock
 
-POSTPONE_S = 1.0
-"""How long a server that has found an older one waits before it looks again."""
 SWITCH_MS = limits.DEDUP_WINDOW_MS + 30_000
 """How long after a switch of encryption the store may have deduplication ids in their earlier form: their window, and
 the time that nodes need to learn of the switch."""
@@ -72,7 +70,6 @@ class Sealing:
     is_on: bool
     is_on_request: bool = False
     clock: Clock = field(default_factory=SystemClock)
-    _postponed_until_s: float = field(default=0, init=False)
     probes: ids.Addresses = field(init=False)
     """Gives the addresses of claims that only look for an earlier send, and never get a message."""
 
@@ -109,22 +106,10 @@ class Sealing:
             switched_ms = keys.for_all_ms if queue.created_ms < keys.for_all_ms else 0
         return switched_ms > 0 and keys.has_data_keys and self.clock.now_ms() < switched_ms + SWITCH_MS
 
-    async def choose_key(self) -> bool:
-        """Makes sure that a data key is chosen, and returns True. Returns False while an older server shares the
-        store. That server stores the same queue's messages in plain text, and would take a first data key as the sign
-        that all deduplication ids are hidden. Raises StoreUnavailable, OutcomeUnknown."""
-        if self.keys.can_encrypt:
-            return True
-        if self.clock.monotonic_s() < self._postponed_until_s and not self.keys.has_data_keys:
-            return False
-        try:
+    async def choose_key(self) -> None:
+        """Makes sure that a data key is chosen. Raises StoreUnavailable, OutcomeUnknown."""
+        if not self.keys.can_encrypt:
             await self.keys.choose_data_key()
-        except UnsupportedOperation as error:
-            if not self._postponed_until_s:
-                _log.warning("encryption_postponed", reason=str(error))
-            self._postponed_until_s = self.clock.monotonic_s() + POSTPONE_S
-            return False
-        return True
 
 
 def build_message_check(master: Cipher, stored: Identities) -> Callable[[int, Message], bool]:
@@ -202,8 +187,7 @@ class _SealedStore:
         )
 
     async def _seal_all(self, queue: Queue, messages: Sequence[Message]) -> Sequence[Message]:
-        if not await self.sealing.choose_key():
-            return messages
+        await self.sealing.choose_key()
         is_asked = self.sealing.covers(queue)
         return [_seal(self.keys, queue.storage_id, one) if is_asked or one.is_encrypted else one for one in messages]
 
@@ -211,8 +195,9 @@ class _SealedStore:
         plain = {one.message.address: one.message for one in moves}
         addresses = frozenset(plain)
         is_asked = self.sealing.covers(source) or self.sealing.covers(target) or addresses in self.heads_in_doubt
-        if not ((is_asked or _has_encrypted(list(plain.values()))) and await self.sealing.choose_key()):
+        if not (is_asked or _has_encrypted(list(plain.values()))):
             return await self.store.move(source, target, moves)
+        await self.sealing.choose_key()
         head = self.heads_in_doubt.get(addresses, self.keys.head)
         sealed = [Move(one.old_address, _seal(self.keys, target.storage_id, one.message, head)) for one in moves]
         try:
@@ -234,7 +219,9 @@ class _SealedStore:
         """Replaces each deduplication id that may be the digest of a body with a keyed digest, if the queue is
         encrypted. In a store that has ever encrypted all messages that goes on for all queues. Soon after a switch, an
         id whose window is open in the earlier form keeps that form."""
-        is_hiding = self.keys.is_for_all or (self.sealing.covers(queue) and await self.sealing.choose_key())
+        is_hiding = self.keys.is_for_all or self.sealing.covers(queue)
+        if is_hiding and not self.keys.is_for_all:
+            await self.sealing.choose_key()
         has_switched = self.sealing.has_switched(queue)
         if not (is_hiding or has_switched):
             return wanted

@@ -28,8 +28,6 @@ from cqs.util.text import read_text
 _PREFIX = "CQS_"
 _FILE_VARIABLE = "CQS_CONFIG"
 _NO_SETTINGS = (_FILE_VARIABLE, "CQS_ENDPOINT", "CQS_ZERO_HOP")
-RETIRED = {"users_file_removed": "a user or key that has left the users file is always disabled"}
-"""The settings of earlier releases that are gone, each with the reason."""
 _UPLOADED_FILE_AGE_MS = 30_000
 _FILE = values.path("file", "the path of a file")
 _KUBERNETES = re.compile(r"CQS_(\w+_)?(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT_\d+_(TCP|UDP|SCTP)(_PROTO|_PORT|_ADDR)?)")
@@ -285,8 +283,6 @@ def _unknown_table(key: str, origin: str) -> ConfigError:
 
 
 def _unknown(key: str, origin: str, spelled: str, names: list[str]) -> ConfigError:
-    if reason := RETIRED.get(spelled.removeprefix(_PREFIX).lower()):
-        return ConfigError(f"{key}: take this setting out ({origin}), since {reason}")
     nearest = difflib.get_close_matches(spelled, names, n=1, cutoff=0.4)
     hint = f"; did you mean {nearest[0]}?" if nearest else ";"
     return ConfigError(f"{key}: no such setting ({origin}){hint} `cqs config` lists all")

@@ -164,7 +164,7 @@ LOGOUTS = Feature(
 
 FEATURES = tuple(one for one in list(globals().values()) if isinstance(one, Feature))
 NAMES = tuple(one.name for one in FEATURES)
-BASELINE, BASELINE_RELEASE = ROW_OWNERS, "0.9.0"
+BASELINE, BASELINE_RELEASE = MOVE_SCOPES, "0.10.0"
 """The last row of the oldest release that may run beside this one, and that release. A server that lacks the row is
 outdated."""
 LAST_FORMAT = max(one.format for one in FEATURES)

@@ -14,8 +14,7 @@ count no more than a few nodes would (`cqs.cluster.roster`). At 70 nodes and 1,0
 seconds old.
 
 Each round also counts IDLE_MAX of all queues in turn, for backlogs that this node does not know of
-(`cqs.coherence.queues.activity`). With peers, the first round counts all queues, and so does every round while older
-nodes may send without marking their queues as active.
+(`cqs.coherence.queues.activity`). With peers, the first round counts all queues.
 """
 
 import asyncio

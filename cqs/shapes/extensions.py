@@ -85,7 +85,7 @@ class PeekedMessage(Output, frozen=True, kw_only=True, gc=False):
 
 class PeekMessagesResult(Output, frozen=True, kw_only=True, gc=False):
     """Holds a page of matching messages. `scanned` messages were examined. With a NextToken there may be more, even if
-    no message has matched yet. The last three members repeat the request's, which an older server ignores."""
+    no message has matched yet. The last three members repeat the request's."""
 
     messages: list[PeekedMessage]
     scanned: int

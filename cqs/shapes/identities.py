@@ -22,8 +22,7 @@ class AddUserRequest(Shape, frozen=True, kw_only=True, gc=False):
 
 
 class AddRestrictedUserRequest(Shape, frozen=True, kw_only=True, gc=False):
-    """Asks to create a user with a policy, by default in the caller's account. It is an action of its own, since an
-    older server would ignore a policy in AddUser."""
+    """Asks to create a user with a policy, by default in the caller's account."""
 
     user_name: str
     policy: str

@@ -11,8 +11,7 @@ class PauseQueueRequest(Shape, frozen=True, kw_only=True, gc=False):
     queue_url: str
     seconds: int | None = None
     untagged: bool = True
-    """Tells a node of 0.9.0 to set no tag. Later nodes set none even for false, which that release's client sends
-    by default."""
+    """Has no effect, since a pause never sets a tag. The client sends it."""
 
 
 class PauseQueueResult(Output, frozen=True, kw_only=True, gc=False):

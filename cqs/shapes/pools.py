@@ -42,11 +42,9 @@ class ChangeLeasesRequest(Shape, frozen=True, kw_only=True, gc=False):
 
 
 class ChangeLeasesResultEntry(Output, frozen=True, kw_only=True, gc=False):
-    """Names an entry that succeeded. Only a server up to 0.9.0 sets `dropped`: it has deleted the message, since the
-    pool has no dead-letter queue."""
+    """Names an entry that succeeded."""
 
     id: str
-    dropped: bool = False
 
 
 class ChangeLeasesResult(Output, frozen=True, kw_only=True, gc=False):

@@ -50,7 +50,7 @@ def write_others(server: Server) -> None:
     server.call("ContinueImport", "imported", ImportId="file", NewCheckpoint="line 7", Entries=[{"MessageBody": "a"}])
     server.call("CreateQueue", QueueName="failed")
     server.call("SendMessage", "failed", MessageBody="moved")
-    redrive = json.dumps({"deadLetterTargetArn": _ARN + "failed"})
+    redrive = json.dumps({"deadLetterTargetArn": _ARN + "failed", "maxReceiveCount": 10})
     server.call("SetQueueAttributes", "imported", Attributes={"RedrivePolicy": redrive})
     server.call("StartMessageMoveTask", SourceArn=_ARN + "failed", DestinationArn=_ARN + "imported")
     wait_until(lambda: _list_move_tasks(server) == [("COMPLETED", 1)])

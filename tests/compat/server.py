@@ -31,7 +31,7 @@ from tests.support.needs import absent
 HERE = Path(__file__).parent
 ROOT = HERE.parents[1]
 ACCOUNT = "000000000000"
-LAST_RELEASE = "0a6593e3"
+LAST_RELEASE = "85fd0ba6"
 """The commit of the only release that runs beside today's code."""
 KEY = ("AKIAALICE", "the-secret-of-alice-in-tests")
 

@@ -4,7 +4,7 @@ import re
 
 import msgspec
 
-from cqs.model.features import FEATURES, NAMES, list_used
+from cqs.model.features import BASELINE, FEATURES, NAMES, list_used
 from cqs.model.identity import User
 from cqs.model.queue import Queue
 from tests.compat.server import HERE, ROOT
@@ -50,11 +50,11 @@ def test_released_rows_stay_as_they_are():
     }
 
 
-def test_all_names_of_0_9_0_are_announced():
+def test_all_names_of_the_last_release_are_announced():
     """That release takes a node that lacks one for an old one, and gives up the feature."""
-    released = msgspec.json.decode((HERE / "heartbeats/d1d58268.json").read_bytes())["features"]
+    released = msgspec.json.decode((HERE / "heartbeats/85fd0ba6.json").read_bytes())["features"]
 
-    assert len(released) == 23 and set(released) <= set(NAMES)
+    assert list(NAMES[: NAMES.index(BASELINE.name) + 1]) == released
 
 
 def test_a_new_row_has_its_own_name_and_the_next_format():

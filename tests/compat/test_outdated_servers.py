@@ -11,12 +11,12 @@ from tests.support.postgres_server import run_postgres
 from tests.support.redis_server import RedisProcess
 
 pytestmark = pytest.mark.extended
-REFUSAL = "can't run beside servers older than CQS 0.9.0: old. Upgrade those to 0.9.0 first, or stop them."
+REFUSAL = "can't run beside servers older than CQS 0.10.0: old. Upgrade those to 0.10.0 first, or stop them."
 
 
 @pytest.fixture(scope="module")
 def release(tmp_path_factory):
-    return export("e4c2cfa9", tmp_path_factory.mktemp("release"))
+    return export("0a6593e3", tmp_path_factory.mktemp("release"))
 
 
 def check_start(old, new, directory, settings):

@@ -10,8 +10,7 @@ from contextlib import closing
 import pytest
 
 from cqs.store.definitions import decode_queue
-from tests.compat.other_code import run
-from tests.compat.server import HERE, LAST_RELEASE, Rejected, Server, copy_sample, export, record_sample
+from tests.compat.server import HERE, Rejected, Server, copy_sample, record_sample
 from tests.support.flow import FLOW, TAGS
 
 SAMPLES = HERE / "flow"
@@ -42,14 +41,6 @@ def test_stored_controls_still_hold_and_a_backup_has_them(sample, tmp_path):
         server.run("backup", str(tmp_path / "backup.db"))
 
     assert read_flows(tmp_path / "data/messages.db")["billing"] == read_flows(tmp_path / "backup.db")["billing"] == FLOW
-
-
-@pytest.mark.extended
-def test_the_last_release_refuses_the_data(tmp_path, tmp_path_factory):
-    release = export(LAST_RELEASE, tmp_path_factory.mktemp("release"))
-    copy_sample(SAMPLES / "format-7", tmp_path)
-
-    assert "has schema version 7" in run(release, tmp_path, {}, "-m", "cqs", "user", "list")
 
 
 if __name__ == "__main__":

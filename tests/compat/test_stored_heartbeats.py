@@ -9,7 +9,7 @@ from cqs.model.features import NAMES, ROW_OWNERS
 from cqs.store.coordination import Node
 
 
-@pytest.mark.parametrize("name", ["d1d58268"])
+@pytest.mark.parametrize("name", ["d1d58268", "85fd0ba6"])
 def test_a_stored_heartbeat_keeps_its_fields_and_the_names_of_its_features(name):
     text = (Path(__file__).parent / "heartbeats" / f"{name}.json").read_bytes()
 

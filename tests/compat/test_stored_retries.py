@@ -6,8 +6,8 @@ import psycopg
 import pytest
 
 from tests.compat.postgres_sample import create_settings
-from tests.compat.retry_sample import MESSAGES, RETRIES, attempt, check_retries, drain, write_retries
-from tests.compat.server import Server, copy_sample, export, wait_until
+from tests.compat.retry_sample import RETRIES, check_retries, write_retries
+from tests.compat.server import Server, copy_sample, wait_until
 from tests.support.needs import needs
 from tests.support.postgres_server import run_postgres
 from tests.support.redis_server import RedisProcess
@@ -56,15 +56,6 @@ def test_retries_are_known_after_a_kill_and_in_a_backup(kind, tmp_path):
         restored.run("restore", backup)
         with restored:
             check_retries(restored, expected)
-
-
-@pytest.mark.extended
-def test_a_release_without_recent_sends_opens_the_sample_and_stores_again(tmp_path, tmp_path_factory):
-    copy_sample(RETRIES / "format-1", tmp_path)
-
-    with Server(tmp_path, {}, export("4d96ef32", tmp_path_factory.mktemp("source"))) as old:
-        attempt(old, 2)
-        assert drain(old) == MESSAGES
 
 
 @pytest.mark.extended

@@ -117,7 +117,7 @@ def test_rolling_change_reaches_all_nodes_and_no_older_file_undoes_it(tmp_path, 
 
 
 @pytest.mark.extended
-def test_upgrade_from_0_9_disables_what_had_left_the_file_and_both_read_full_access_as_a_policy(tmp_path):
+def test_upgrade_from_0_9_disables_what_had_left_the_file(tmp_path):
     (tmp_path / "source").mkdir()
     file, app = tmp_path / "users.toml", '[[user]]\nname = "app"\nkeys = [{ id = "AKIAAPP", secret = "s" }]\n'
     settings = write_file(file, "leaked")
@@ -129,12 +129,7 @@ def test_upgrade_from_0_9_disables_what_had_left_the_file_and_both_read_full_acc
     with pytest.raises(AssertionError, match="does not say what the user may do"), new:
         pass
 
-    file.write_text(app + """policy = '{"Statement": {"Effect": "Allow", "Action": "*", "Resource": "*"}}'""")
-    for server in (old, new, old, new):
-        with server:
-            server.call("CreateQueue", key=("AKIAAPP", "s"), QueueName="orders")
-
     file.write_text(app + 'role = "operator"\nfull_access = true')
     with new:
-        new.call("DeleteQueue", "orders", key=("AKIAAPP", "s"))
+        new.call("CreateQueue", key=("AKIAAPP", "s"), QueueName="orders")
         assert not accepts(new, "leaked")

@@ -6,11 +6,9 @@ import pytest
 
 from tests.compat.asking_sample import FIFO, PUBLIC, check_asking, read_reported, write_asking, write_settings
 from tests.compat.encrypted_sample import MARK, TRACES, arn, count, send, send_dead_letter
-from tests.compat.postgres_sample import create_settings
-from tests.compat.server import ROOT, Rejected, Server, create_keyspace, export, wait_until
+from tests.compat.server import ROOT, Rejected, Server, create_keyspace
 from tests.integration.traces import find_traces, read_files, read_redis
 from tests.support.needs import needs
-from tests.support.postgres_server import run_postgres
 from tests.support.redis_server import RedisProcess
 
 pytestmark = pytest.mark.slow
@@ -104,23 +102,3 @@ def test_a_cluster_encrypts_what_asks_in_redis_too(tmp_path, cassandra_ring):
             cached = read_redis(redis.url)
             check_asking(other)
     assert PUBLIC.encode() in cached and find_traces(cached) == []
-
-
-@pytest.mark.extended
-@needs("pg_ctlcluster")
-def test_encryption_begins_when_the_last_older_server_has_left(tmp_path):
-    (old := tmp_path / "old").mkdir()
-    with run_postgres() as host:
-        settings = create_settings(host) | write_settings(tmp_path)
-        with Server(tmp_path / "new", settings) as server:
-            standby = Server(tmp_path / "standby", settings, export("0a6593e3", old))
-            try:
-                standby.start("/health")
-                server.call("CreateQueue", QueueName="orders", Attributes=ASKS)
-                send(server, "orders", "early")
-                assert "encryption_postponed" in server.log.read_text()
-                assert "plain text" not in standby.request("GET", "/ready").text
-            finally:
-                standby.stop()
-
-            wait_until(lambda: send(server, "orders", "late") and "encryption_switched_on" in server.log.read_text())

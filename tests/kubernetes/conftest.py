@@ -3,7 +3,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.compat.server import export
+from tests.compat.server import LAST_RELEASE, export
 from tests.hosts.network import Network
 from tests.hosts.setups import start_cassandra, start_postgres, start_redis
 from tests.kubernetes.control_plane import ControlPlane
@@ -25,9 +25,9 @@ def version_0_5(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.fixture(scope="module")
-def version_0_9(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def last_release(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A checkout of that release."""
-    return export("0a6593e3", tmp_path_factory.mktemp("0.9.0"))
+    return export(LAST_RELEASE, tmp_path_factory.mktemp("release"))
 
 
 @pytest.fixture

@@ -135,9 +135,9 @@ def test_an_upgrade_that_would_stop_the_last_server_of_a_stateful_set_is_refused
 
 
 @needs_postgres
-def test_a_pair_of_0_9_is_upgraded_and_made_a_deployment_without_an_outage(pair, version_0_9):
+def test_a_pair_of_the_last_release_is_upgraded_and_made_a_deployment_without_an_outage(pair, last_release):
     workloads = f"/apis/apps/v1/namespaces/{pair.namespace}"
-    pair.install(version_0_9, "--set=pair.kind=StatefulSet")
+    pair.install(last_release, "--set=pair.kind=StatefulSet")
     before = read_uids(pair, "services/cqs")
 
     with build_traffic(pair) as traffic:
@@ -161,7 +161,7 @@ def test_a_pair_of_0_9_is_upgraded_and_made_a_deployment_without_an_outage(pair,
 
 @needs_postgres
 @needs("curl")
-def test_a_pair_of_0_9_gets_a_token_and_a_mark_by_which_new_pods_refuse_a_lost_store(pair, version_0_9):
+def test_an_upgraded_pair_keeps_its_token_and_a_mark_by_which_new_pods_refuse_a_lost_store(pair, last_release):
     def read_data(path):
         return pair.api.get(f"{pair.path}/{path}").get("data")
 
@@ -173,7 +173,7 @@ def test_a_pair_of_0_9_gets_a_token_and_a_mark_by_which_new_pods_refuse_a_lost_s
         workers = [worker for uid, worker in list(pair.kubelets.workers.items()) if uid not in former]
         return sum(any(one.exit_codes) and "schema cqs is missing" in one.host.end_of_log() for one in workers)
 
-    pair.install(version_0_9)
+    pair.install(last_release)
     with build_traffic(pair) as traffic:
         replace_servers(pair, pair.upgrade, "--set=image.tag=today")
         traffic.expect_progress()

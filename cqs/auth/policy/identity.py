@@ -3,8 +3,8 @@ such as `send = ["orders"]`, which expand to statements.
 
 It has the grammar of a queue's policy, without principals. Unlike a queue's policy, it is refused if any part can't be
 evaluated or would have no effect. Parts about other services, such as S3, match no call. They are left out if the
-policy would otherwise be refused, here or by 0.5.0. Any other policy is stored as given, since all versions must make
-the same text of a users file, or they would take it for edited.
+policy would otherwise be refused, or has certain conditions. Any other policy is stored as given. This rule can't
+change, since all versions must make the same text of a users file, or they would take it for edited.
 
 A queue's or topic's name is unique in all regions, and its ARN keeps the region that it was created with. So a
 resource that takes rights away (Resource in a Deny, NotResource in an Allow) counts in every region.
@@ -59,7 +59,7 @@ def compose(documents: Sequence[str], names: Mapping[str, Sequence[str]]) -> str
         if not statements:
             return ""
         with suppress(ValueError):
-            if not _has_newer_conditions(text := _write(statements)):
+            if not _is_stored_pruned(text := _write(statements)):
                 return text
         return _write(list(_convert_each(prune, statements)))
     except json.JSONDecodeError as error:
@@ -92,8 +92,8 @@ def _merge_into(old: parser.Json, new: parser.Json) -> bool:
     return False
 
 
-def _has_newer_conditions(text: str) -> bool:
-    """Returns whether 0.5.0 refused the policy's conditions."""
+def _is_stored_pruned(text: str) -> bool:
+    """Returns whether the policy has one of the conditions with which its parts about other services are left out."""
     return any(
         one.is_own_account is not None
         or any(each.key.name.lower() in SUBSCRIBE_KEYS | _CALLED_VIA for each in one.conditions)

@@ -7,7 +7,6 @@ since scripts themselves take a shard, an answer or a mark that is past its time
                        noeviction, or no maxmemory    volatile-*
     keys are removed   by Redis                       by sweeps
     incarnation        16 digits                      17 digits, by which scripts tell the two cases apart
-    older versions     share the shards               do not use the server
 
 A shard belongs to one incarnation, so all its keys are of one kind, even while the policy changes and only some nodes
 have noticed. Sweeps go on under any policy, and leave alone a key that has got an expiry since.

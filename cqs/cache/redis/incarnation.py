@@ -26,8 +26,7 @@ Where evictions are normal (`cqs.cache.redis.expiry`), their count is no part of
 that may evict any key then overwrites the origin, and a missing origin counts as another. Such a policy goes unnoticed
 only if it is set and taken back within KEPT_MS, while no node checks the server.
 
-An incarnation is a run id plus a mark. As long as a server has never been out of sight it is the run id alone, as older
-nodes compute it.
+An incarnation is a run id plus a mark. As long as a server has never been out of sight it is the run id alone.
 """
 
 import random

@@ -1,7 +1,7 @@
 """All Redis keys, in one place. `scripts/common.lua` and the files that it names describe their contents.
 
     cqs:{<shard, base 36>:<term>}:<name>            one shard; the braces put all its keys in one hash slot
-    cqs:vesting   cqs:number   cqs:life   cqs:origin   one of each per server; older versions keep cqs:servers*
+    cqs:vesting   cqs:number   cqs:life   cqs:origin   one of each per server
     cqs:owner   cqs:guest:<id>   cqs:vesting:<id>   of the installations that use the database, see `sharing`
     cqs:receives   cqs:receives:old                 what recent receives have taken, see `scripts/attempts.lua`
     cqs:calls                                       a counter for each node, see `call_counter`

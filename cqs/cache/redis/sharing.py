@@ -1,8 +1,8 @@
 """Keeps installations apart that share a Redis database.
 
 Their shards have different names anyway, but each needs its own vesting index (the schedule of shards with timed work),
-or it would take the others' timers. The first installation keeps `cqs:vesting`, which its older nodes use too. Any
-other is a guest with `cqs:vesting:<id>`, and stays one for as long as any of its nodes runs.
+or it would take the others' timers. The first installation keeps `cqs:vesting`. Any other is a guest with
+`cqs:vesting:<id>`, and stays one for as long as any of its nodes runs.
 """
 
 from cqs.cache.redis import keys

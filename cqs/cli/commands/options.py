@@ -6,7 +6,7 @@ from typing import Any
 
 import click
 
-from cqs.config.load import RETIRED, Loaded, load
+from cqs.config.load import Loaded, load
 from cqs.config.schema import Setting, sections
 from cqs.config.settings import Config, settings
 
@@ -19,14 +19,6 @@ _USUAL_SETTINGS = ("port", "data_dir")
 
 class SettingsCommand(click.Command):
     """Shortens the help of a command that takes all settings to its own options and the usual settings."""
-
-    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        try:
-            return super().parse_args(ctx, args)
-        except click.NoSuchOption as error:
-            if reason := RETIRED.get(error.option_name.removeprefix("--").replace("-", "_")):
-                raise click.UsageError(f"take {error.option_name} out, since {reason}", ctx) from error
-            raise
 
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         of_settings = {name for setting in settings() for name in _name_options(setting)}

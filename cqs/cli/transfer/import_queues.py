@@ -160,7 +160,7 @@ def _carry_pause(client: Client, target: Target, warn: Notify) -> None:
     if line.pause and (left_ms := line.untagged_left_ms):
         seconds = line.pause.paused_until and min(math.ceil(left_ms / 1_000), RETENTION_S_MAX)
         try:
-            client.call("PauseQueue", QueueUrl=target.url, Seconds=seconds, Untagged=True)
+            client.call("PauseQueue", QueueUrl=target.url, Seconds=seconds)
         except CallFailed as error:
             if error.is_transient:
                 raise

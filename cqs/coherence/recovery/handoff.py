@@ -35,7 +35,7 @@ REPAIR, REPAIRED = "addresses", "addresses told"
 DROP, DROPPED = "shard", "shard dropped"
 """Kinds of announcements; nodes of other versions read them."""
 _NOT_DELETED = "+"
-"""Precedes an address that the sender has not deleted. Older nodes read it as the sign of the number."""
+"""Precedes an address that the sender has not deleted."""
 _CONFIRMATIONS = {REPAIR: REPAIRED, DROP: DROPPED}
 BATCH, BATCHES_MAX = 500, 20
 """Addresses per announcement, and announcements per shard and heartbeat."""

@@ -313,8 +313,6 @@ class Source:
                 self.keeper.note_extension(handle, sent_s)
             if change.counted_as:
                 self._metrics.get_jobs(*change.counted_as).inc()
-            if entry.get("Dropped"):
-                log_failure("job_dropped", pool=self.location.name, reason=change.reason)
         again = []
         for entry in answer.get("Failed", ()):
             handle, change = batch[int(entry["Id"])]

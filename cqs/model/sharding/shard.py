@@ -24,8 +24,7 @@ def find_first(shard: Shard) -> Shard:
 
 
 def format_tag(shard: Shard) -> bytes:
-    """Returns the shard's name in the keys of a cache server. Older versions read number and storage id as one unknown
-    id."""
+    """Returns the shard's name in the keys of a cache server."""
     return f"{_base_36(shard.number << _ID_BITS | shard.storage_id)}:{shard.term}".encode()
 
 

@@ -25,7 +25,6 @@ from cqs.model import features
 from cqs.model.identity import Identities, Mode
 from cqs.server.runtime import backends, declared_users, identities, wiring
 from cqs.server.runtime.readiness import CHECK_S
-from cqs.server.runtime.sealing import require_encryption
 from cqs.server.runtime.sockets import list_addresses
 from cqs.store.backend import Backend
 from cqs.store.election import Election, StandbyHealth
@@ -82,7 +81,7 @@ async def join(loaded: Loaded[Config], backend: Backend, election: Election, por
         identities.check_sample(config, other.key_sample, other.name)
         _check_settings(config, other)
     if config.security.is_encrypt_messages and not stored.data_keys:
-        await require_encryption(backend)  # Now, so that no takeover is refused.
+        await backend.require(features.ENCRYPTED_MESSAGES)  # Now, so that no takeover is refused.
     return has_intents
 
 

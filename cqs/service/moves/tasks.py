@@ -41,7 +41,7 @@ from cqs.errors import (
     ServiceUnavailable,
 )
 from cqs.model import ids, limits
-from cqs.model.features import MOVE_SCOPES, SUBSCRIPTION_MOVES
+from cqs.model.features import SUBSCRIPTION_MOVES
 from cqs.model.identity import ACCOUNT_ID
 from cqs.model.message_filter import EVERYTHING, Filter
 from cqs.model.queue import Queue, name_of_arn
@@ -127,8 +127,6 @@ async def start(
     wanted, arns = wanted or EVERYTHING, () if target_arn else tuple(one.arn for one in subscribers)
     if arns and not engine.cluster.is_standalone:  # An older standby that takes over moves none of the copies.
         await engine.cluster.require(SUBSCRIPTION_MOVES)
-    elif not (is_plain or is_of_subscription):
-        await engine.cluster.require(MOVE_SCOPES)
     await _fill(engine, source)
     if confirmed is None:
         await refresh(engine)

@@ -94,7 +94,7 @@ class CassandraCoordination:
 
     @property
     def _digest_key(self) -> str:
-        """The key of the heartbeats' digest: a partition of its own, which older versions never read."""
+        """The key of the heartbeats' digest: a partition of its own."""
         return f"digest of {self.datacenter}"
 
     async def lead(self, name: str, holder: str, ttl_ms: int) -> bool:

@@ -17,7 +17,7 @@ from cqs.model import ids
 from cqs.model.message import Message
 from cqs.model.queue import Queue, QueueName
 from cqs.store.cassandra import statements as cql
-from cqs.store.cassandra.coordination import MINUTE_MS, REMOVAL_AHEAD_MS
+from cqs.store.cassandra.coordination import MINUTE_MS
 from cqs.store.cassandra.driver.connect import EVERYWHERE, SERIAL_READ
 from cqs.store.cassandra.identity import REALM
 from cqs.store.cassandra.split_read import AFTER_NAMES
@@ -45,9 +45,8 @@ class CassandraGlobalStore:
         await self._session.write([Write(cql.ADD_CHANGE, values)])
 
     async def remove_change(self, change: QueueChange) -> None:
-        """Deletes the change with a timestamp in the future. Nodes of 0.5.0 and before stamp a change when they write
-        it, which is later than its `at_ms`."""
-        stamp = (max(self._clock.now_ms(), change.at_ms) + REMOVAL_AHEAD_MS) * 1_000
+        """Deletes the change, also if it comes from a node whose clock is ahead."""
+        stamp = max(self._clock.now_ms(), change.at_ms) * 1_000
         await self._session.write([Write(cql.REMOVE_CHANGE, (stamp, *_to_key(change)))])
 
     async def list_changes(self, key: QueueName | None = None) -> list[QueueChange]:

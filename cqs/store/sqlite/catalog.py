@@ -142,8 +142,7 @@ def read_clock(connection: sqlite3.Connection) -> ClockState:
 
 
 def save_clock(connection: sqlite3.Connection, state: ClockState) -> None:
-    """Stores the clock's state. `time_ms` leaves out the jumps ahead that may be errors, since older versions read only
-    that value."""
+    """Stores the clock's state. `time_ms` leaves out the jumps ahead that may be errors."""
     values = state.now_ms - state.ahead_ms, state.ahead_ms, state.jumped_ms
     connection.executemany("INSERT OR REPLACE INTO meta VALUES (?, ?)", zip(_CLOCK_NAMES, values, strict=True))
 

@@ -197,7 +197,7 @@ async def test_of_a_batch_in_doubt_only_the_harmless_entries_are_repeated():
             changes = [client.change_lease(URL, "handle", change) for change in ("requeue", "complete")]
             requeued, completed = await asyncio.gather(*changes, return_exceptions=True)
 
-    assert (requeued.is_in_doubt, completed.dropped) == (True, False)
+    assert requeued.is_in_doubt and not isinstance(completed, Exception)
     assert server.list_batches("Change") == [["requeue", "complete"], ["complete"]]
 
 

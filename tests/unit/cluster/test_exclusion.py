@@ -262,12 +262,12 @@ async def test_a_node_stands_by_while_an_outdated_one_that_started_later_serves(
     a = await town.node("a", **KINDS[kind])
     queue = await a.create("orders.fifo")
     await a.send(queue, "deleted")
-    old = msgspec.structs.replace(a.engine.cluster.membership.me, name="old", features=NAMES[:22])
+    old = msgspec.structs.replace(a.engine.cluster.membership.me, name="old", features=NAMES[:23])
 
     await MemoryCoordination(town.shared).beat(old, NODE_TTL_MS)
     await town.beat()
     assert await call_api(a) == 503
-    assert "older than CQS 0.9.0: old. Upgrade" in a.engine.cluster.membership.exclusion.refusal
+    assert "older than CQS 0.10.0: old. Upgrade" in a.engine.cluster.membership.exclusion.refusal
     await town.store.delete(queue, [one.address for one in await a.stored(queue)])
     await MemoryCoordination(town.shared).beat(msgspec.structs.replace(old, is_open=False), 1)
     await town.pass_ms(5_000)
@@ -289,8 +289,8 @@ async def test_nodes_that_share_redis_keep_their_cache_through_an_outage_of_the_
 
 
 async def test_a_node_does_not_join_an_outdated_one_that_started_at_the_same_time(town):
-    old = Node(name="old", started_ms=1, beat_ms=1, is_open=True, features=NAMES[:22])
+    old = Node(name="old", started_ms=1, beat_ms=1, is_open=True, features=NAMES[:23])
     await MemoryCoordination(town.shared).beat(old, 60_000)
 
-    with pytest.raises(CannotStart, match=r"older than CQS 0\.9\.0: old\. Upgrade"):
+    with pytest.raises(CannotStart, match=r"older than CQS 0\.10\.0: old\. Upgrade"):
         await town.node("a", **KINDS["redis"])

@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from cqs.config.queues import read_queues
-from cqs.errors import ConfigError, InvalidParameterValue, UnsupportedOperation
+from cqs.errors import ConfigError, InvalidParameterValue
 from cqs.model import features
 from cqs.model.flow import Backoff, Flow
 from cqs.model.queue import QueueName
@@ -18,7 +18,6 @@ from cqs.service.engine import Tuning
 from cqs.store.definitions import Definitions
 from cqs.store.global_store import QueueChange
 from tests.compat.server import HERE
-from tests.support.cluster import Town
 from tests.support.engine import ACCOUNT, make_bench
 from tests.support.flow import FLOW, INVALID, TAGS
 
@@ -104,25 +103,6 @@ async def test_a_strict_server_can_end_a_control(bench):
     await tags.untag(strict.engine, queue, list(TAGS))
 
     assert (await read(strict, queue)).flow is None
-
-
-@pytest.mark.parametrize("name", TAGS)
-async def test_no_control_begins_while_an_older_node_runs(name):
-    town = Town()
-    new, old = await town.node("new"), await town.node("old")
-    await new.create("kept")
-    queue, membership = await new.create("q"), old.engine.cluster.membership
-    known = tuple(one for one in features.NAMES if one != features.FLOW_CONTROLS.name)
-    membership.me = replace(membership.me, features=known)
-    await town.beat("old", "new")
-
-    with pytest.raises(UnsupportedOperation, match="length limits and archives need"):
-        await tags.tag(new.engine, queue, {name: TAGS[name]})
-    with pytest.raises(UnsupportedOperation):
-        await new.create("other", {name: TAGS[name]})
-    await town.kill("old")
-    await town.wait_for(tags.tag(new.engine, queue, {name: TAGS[name]}))
-    assert (await read(new, queue)).flow is not None
 
 
 async def test_the_merge_after_a_partition_has_the_controls_of_both_sides(bench):

@@ -3,7 +3,7 @@
 --   pops  hash  address -> "run_id receive_number" of a registered lease; void once that lease is not current
 --
 -- While the shard is absent, their records stay in meta and hidden, and nowhere else. So there is never more than one
--- record for a remove to find, also beside older versions, whose drops and fills delete those keys.
+-- record for a remove to find.
 
 local POPS, POPS_KEEP_MS = BASE .. 'pops', 60000
 

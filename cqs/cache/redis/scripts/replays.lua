@@ -47,7 +47,6 @@ end
 
 -- Why a client's repeat is refused (changed|unfit), or nil if it is a replay or a new take. `asked` is its
 -- "count_max,visibility_ms". The key "attempt:ID terms" holds "received_ms asked" and the receive count of each message.
--- Older servers keep answers without it, and those are never refused.
 local function find_refusal(request, asked)
   local kept, terms = call('GET', BASE .. 'attempt:' .. request), call('GET', BASE .. 'attempt:' .. request .. ' terms')
   if not (kept and terms) then

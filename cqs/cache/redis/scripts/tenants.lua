@@ -1,9 +1,8 @@
 -- The load of a standard shard's tenants, and which are noisy, by the rule of cqs/cache/memory/fairness.py.
 --
---   tenants hash  group -> "backlog last_send_ms" + meter;  BLANK -> "ungrouped backlogged" + meter, for all together:
+--   tenants hash  group -> "backlog unused" + meter;  BLANK -> "ungrouped backlogged" + meter, for all together:
 --                 how many ready messages have no group, and how many groups have ready messages
 --                 a meter: " in_flight since_ms window busy_ms earlier_ms"
---                 last_send_ms is kept for nodes up to 0.5.0, whose rule reads it
 --   noisy   set   groups that were noisy when last checked
 --
 -- A tenant is idle, and forgotten, when nothing of it is ready, parked or in flight and it did little recent work. One
@@ -19,7 +18,7 @@ local function tenants_of(has_parked)
   local known = {}
 
   local function blank(name)
-    known[name] = { name = name, backlog = 0, last_send = 0, n = 0, since = now, window = math.floor(now / WINDOW_MS),
+    known[name] = { name = name, backlog = 0, backlogged = 0, n = 0, since = now, window = math.floor(now / WINDOW_MS),
       busy = 0, earlier = 0 }
     return known[name]
   end
@@ -34,13 +33,13 @@ local function tenants_of(has_parked)
       for word in string.gmatch(kept, '%S+') do
         n[#n + 1] = tonumber(word)
       end
-      t.backlog, t.last_send, t.n, t.since, t.window, t.busy, t.earlier = unpack(n)
+      t.backlog, t.backlogged, t.n, t.since, t.window, t.busy, t.earlier = unpack(n)
     end
     return t
   end
 
   local total = read(BLANK)
-  local ungrouped, backlogged = total.backlog, total.last_send
+  local ungrouped, backlogged = total.backlog, total.backlogged
 
   local function tenant_of(m)
     if not m.group then
@@ -122,7 +121,6 @@ local function tenants_of(has_parked)
       ungrouped = ungrouped + 1
       return
     end
-    t.last_send = math.max(t.last_send, sent_of(m))
     if t.backlog == 0 then
       backlogged = backlogged + 1
     end
@@ -206,14 +204,14 @@ local function tenants_of(has_parked)
 
   -- Writes back, dropping idle tenants.
   function tenants.save()
-    total.backlog, total.last_send = ungrouped, backlogged
+    total.backlog, total.backlogged = ungrouped, backlogged
     local words = {}
     for name, t in pairs(known) do
       if t ~= total and is_idle(t) then
         drop(name)
       else
         words[#words + 1] = name
-        words[#words + 1] = table.concat({ t.backlog, t.last_send, t.n, t.since, t.window, t.busy, t.earlier }, ' ')
+        words[#words + 1] = table.concat({ t.backlog, t.backlogged, t.n, t.since, t.window, t.busy, t.earlier }, ' ')
       end
     end
     call_many('HSET', TENANTS, words)

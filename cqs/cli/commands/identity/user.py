@@ -22,7 +22,6 @@ from cqs.cli.commands.identity.identity_command import (
 )
 from cqs.cli.commands.identity.target import locate
 from cqs.cli.commands.no_effect import warn_of_no_effect
-from cqs.cli.commands.retired import retired_flag
 from cqs.cli.commands.server_command import confirmed, table
 from cqs.errors import CqsError
 from cqs.model.identity import Role
@@ -249,11 +248,6 @@ def change_role(session: IdentitySession, name: str, role: str) -> None:
 @_policy_options
 @click.option(
     "--full-access", is_flag=True, help="Let the user do everything that the role allows, with every queue and topic."
-)
-@retired_flag(
-    "--remove",
-    "without a policy, the user could do all that its role allows. For that, say --full-access in place of --remove. "
-    "To take its access away, run `cqs user disable`.",
 )
 def change_policy(
     session: IdentitySession, name: str, full_access: bool, files: tuple[BinaryIO, ...], **names: tuple[str, ...]

@@ -198,7 +198,7 @@ def _start_task(
         )
     except CallFailed as error:
         if members and error.is_unknown_action:
-            raise CallFailed(f"nothing was moved: {selection.TOO_OLD}") from error
+            raise CallFailed("nothing was moved: a selection needs a CQS without --strict") from error
         if NO_DEAD_LETTER_QUEUE not in str(error):
             raise
         raise error.hinted(

@@ -16,8 +16,6 @@ from cqs.util.moment import EXAMPLES, parse_moment_ms, write_moment
 PAGE_MAX = 100
 NAMES = ("since", "until", "contains", "group", "attributes", "origin")
 """The parameters that `with_selection` adds."""
-TOO_OLD = "the server can't make this selection: it must be a newer CQS, without --strict"
-_ECHOED = ("Since", "Until", "SourceQueueName")
 _OPTIONS = (
     click.option(
         "--since",
@@ -111,11 +109,9 @@ def warn_of_unknown_origin(session: Session, url: str, members: Mapping[str, Any
 
 
 def peek(client: Client, url: str, count: int, members: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
-    """Yields up to `count` messages. Raises CallFailed, also if the server has ignored a part of the selection."""
+    """Yields up to `count` messages. Raises CallFailed."""
     token = None
     while count > 0 and token != "":
         page = client.call("PeekMessages", QueueUrl=url, MaxResults=min(PAGE_MAX, count), NextToken=token, **members)
-        if any(page.get(name) != members.get(name) for name in _ECHOED):
-            raise CallFailed(TOO_OLD)
         yield from page["Messages"]
         count, token = count - len(page["Messages"]), page.get("NextToken", "")

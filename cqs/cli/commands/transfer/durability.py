@@ -15,11 +15,6 @@ def describe_volatility(target: Client) -> str:
             return ""
         error.args = (f"the target: {error}",)
         raise
-    if is_in_memory is None:  # A server of 0.9.0 tells only its own account where it stores messages.
-        try:
-            is_in_memory = not any(target.call("GetNodeStatistics")["Store"].values())
-        except CallFailed as error:
-            if error.is_transient:
-                raise
-            return "the target does not tell whether it runs in memory; make sure that it does not, and say --yes"
+    if is_in_memory is None:
+        return "the target does not tell whether it runs in memory; make sure that it does not, and say --yes"
     return f"the target runs in memory, so its next restart would lose the messages; {_ADVICE}" if is_in_memory else ""

@@ -63,13 +63,12 @@ def take_sequences(queue: Queue, known: int | None, first: int, last: int) -> Wr
 def take(queue: Queue, one: Take, now_ms: int) -> Write:
     """Returns the write that inserts the claim, or replaces the claim `one.old`.
 
-    Cassandra keeps a row's key for the TTL of its INSERT, which in rows of 0.5.0 is the window plus TTL_MS_MIN. A
-    replacement lasts at least as long, since a key that has outlived its cells would refuse all claims."""
+    Cassandra keeps a row's key for the TTL of its INSERT. A replacement lasts at least as long, since a key that has
+    outlived its cells would refuse all claims."""
     request = one.request
     address = (ids.key_of(request.address), ids.tail_of(request.address))
     key = (queue.shard_uid, queue.generation, request.scope, request.dedup_id)
-    margin_ms = TTL_MARGIN_MS if one.old is None else TTL_MS_MIN
-    ttl_s = max(TTL_MS_MIN, one.expires_ms - now_ms + margin_ms) // 1_000
+    ttl_s = max(TTL_MS_MIN, one.expires_ms - now_ms + TTL_MARGIN_MS) // 1_000
     if one.old is None:
         return Write(cql.TAKE_CLAIM, (*key, *address, one.sequence, now_ms, one.expires_ms, ttl_s))
     old = (ids.key_of(one.old.address), ids.tail_of(one.old.address))

@@ -328,20 +328,8 @@ def test_full_access_must_be_asked_for(run, told) -> None:
     assert "--role operator for full access" in run("user", "add", "shop").output
     told("user", "add", "shop", "--send", "orders")
 
-    refused = run("user", "policy", "shop", "--remove")
-
-    assert refused.exit_code == 2 and "--full-access" in refused.output
     assert told("user", "policy", "shop")["Statement"]
     assert told("user", "policy", "shop", "--full-access")["policy"] is False
-
-
-@pytest.mark.parametrize(
-    ("flags", "variables"), [(["--users-file-removed", "keep"], {}), ([], {"CQS_USERS_FILE_REMOVED": "disable"})]
-)
-def test_the_setting_that_kept_removed_keys_is_refused_with_the_reason(run, flags, variables) -> None:
-    refused = run("config", *flags, **variables)
-
-    assert refused.exit_code and "is always disabled" in f"{refused.output} {refused.exception}"
 
 
 def test_a_change_without_effect_is_made_with_a_warning(run, folder):

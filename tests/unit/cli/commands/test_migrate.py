@@ -407,21 +407,12 @@ async def test_a_server_in_memory_gets_messages_only_with_yes(old):
         assert await bodies(Shell(node), "orders") == ["one"]
 
 
-@pytest.mark.parametrize(
-    ("store", "told"),
-    [({"Hosts": [], "Files": []}, "runs in memory"), (None, "does not tell"), ({"Files": [{"Path": "db"}]}, "")],
-)
-async def test_a_target_of_the_last_release_is_judged_by_its_statistics(old, new, monkeypatch, store, told):
-    def answer(action, _):
-        if action == "GetNodeStatistics" and store is None:
-            raise CallFailed("denied", "AccessDenied", 403)
-        return {"HealthCheck": {"Status": "ok"}, "GetNodeStatistics": {"Store": store}}.get(action)
-
-    intercept(monkeypatch, answer)
+async def test_a_target_that_does_not_tell_whether_it_runs_in_memory_needs_yes(old, new, monkeypatch):
+    intercept(monkeypatch, lambda action, _: {"Status": "ok"} if action == "HealthCheck" else None)
 
     result = await migrate(old, new)
 
-    assert (result.exit_code, told in result.stderr) == (2 if told else 0, True)
+    assert (result.exit_code, "does not tell" in result.stderr) == (2, True)
 
 
 async def test_a_tenant_moves_to_another_server_in_memory_only_with_yes(old):

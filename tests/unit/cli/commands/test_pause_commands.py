@@ -9,7 +9,6 @@ import pytest
 from cqs.api import operations
 from cqs.cli.doctor.catalog_checks import check_pauses
 from cqs.client import Client
-from cqs.client.actions import Actions
 from cqs.model.queue import QueueName
 from tests.compat.server import HERE
 from tests.support.shell import Shell, shell  # noqa: F401
@@ -58,7 +57,7 @@ async def test_the_tag_shows_a_pause_on_a_server_that_tells_of_none(cqs, monkeyp
     assert (await cqs.json("ls", "--long", "orders"))[0]["paused"] == "until resumed"
 
 
-@pytest.mark.parametrize("members", [None, {}, {"Untagged": False}], ids=["command", "action", "client of 0.9.0"])
+@pytest.mark.parametrize("members", [None, {}, {"Untagged": False}], ids=["command", "action", "ignored member"])
 async def test_a_pause_outlasts_a_tool_that_resets_the_tags(cqs, members):
     await cqs.text("send", "orders", "one")
     if members is None:
@@ -72,21 +71,6 @@ async def test_a_pause_outlasts_a_tool_that_resets_the_tags(cqs, members):
 
     assert await cqs.json("receive", "orders") == []
     assert await cqs.json("resume", "orders") == {"WasPaused": True}
-
-
-async def test_the_command_and_the_client_tell_a_node_of_the_last_release_to_set_no_tag(cqs, monkeypatch):
-    sent, call = [], Actions._call
-
-    def record(client, action, result, members, wait_s=0):
-        sent.extend([members["Untagged"]] if action == "PauseQueue" else [])
-        return call(client, action, result, members, wait_s)
-
-    monkeypatch.setattr(Actions, "_call", record)
-    await cqs.text("pause", "orders")
-    with Client(f"http://127.0.0.1:{cqs.node.door.port}", environ={}) as client:
-        await asyncio.to_thread(client.pause_queue, queue_url="orders")
-
-    assert sent == [True, True]
 
 
 async def test_an_untagged_pause_is_exported_and_imported(cqs):
@@ -113,9 +97,3 @@ async def test_the_recorded_export_keeps_what_is_left_of_its_pauses(cqs, monkeyp
     assert (find(cqs, "endless").is_paused(1 << 50), find(cqs, "endless").tags) == (True, {})
     timed = find(cqs, "timed")
     assert (timed.is_paused(now_ms + 59_000), timed.is_paused(now_ms + 600_000)) == (bool(left_s), False)
-
-
-async def test_the_retired_flag_says_what_to_do(cqs):
-    result = await cqs.run("pause", "orders", "--no-tag")
-
-    assert (result.exit_code, "leave --no-tag out" in result.stderr) == (2, True)

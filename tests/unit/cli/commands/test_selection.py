@@ -6,7 +6,6 @@ import pytest
 
 from cqs.api import operations
 from cqs.cli.commands.messages import redrive
-from cqs.client import Client
 from cqs.util.moment import write_moment
 from tests.protocol.measured import measured
 from tests.support.archives import MINUTE_MS, list_bodies, make_archived, put_away
@@ -73,22 +72,13 @@ async def test_a_doubtful_selection_starts_no_task(shell, billing, options, told
     assert shell.node.bench.engine.moves.newest() == []
 
 
-async def test_an_older_server_moves_nothing(shell, middle, monkeypatch):
+async def test_a_server_without_the_extension_moves_nothing(shell, middle, monkeypatch):
     monkeypatch.delitem(operations.EXTENDED, b"AmazonSQS.RedriveMessages")
 
     result = await shell.run("redrive", "archive.fifo", *middle)
 
     assert (result.exit_code, shell.node.bench.engine.moves.newest()) == (1, [])
-    assert "nothing was moved: the server can't make this selection" in str(result.exception)
-
-
-async def test_a_peek_fails_if_the_server_ignores_its_times(shell, middle, monkeypatch):
-    call = Client.call
-    monkeypatch.setattr(Client, "call", lambda self, action, **members: call(self, action, **members | {"Since": None}))
-
-    result = await shell.run("peek", "archive.fifo", *middle)
-
-    assert (result.exit_code, result.stdout, "must be a newer CQS" in str(result.exception)) == (1, "", True)
+    assert "nothing was moved: a selection needs a CQS without --strict" in str(result.exception)
 
 
 async def test_resend_gives_the_copy_another_group(shell):

@@ -7,8 +7,7 @@ import pytest
 
 from cqs.cache.interface import State
 from cqs.coherence import sequence_order
-from cqs.errors import StoreUnavailable, UnsupportedOperation
-from cqs.model.features import MOVE_SCOPES
+from cqs.errors import StoreUnavailable
 from cqs.model.message import Attribute
 from cqs.model.message_filter import Filter
 from cqs.service import peek
@@ -160,17 +159,6 @@ async def test_a_task_that_was_stored_without_a_scope_moves_what_was_ready_at_it
     task = await finish(bench.engine, handle)
 
     assert (await list_bodies(bench, billing), task.status) == (["a1", "b1"], MoveStatus.COMPLETED)
-
-
-async def test_no_scope_is_stored_beside_an_older_server(bench, monkeypatch):
-    _, archive = await make_archived(bench)
-    require = AsyncMock(side_effect=lambda feature: feature.refuse(["old"]))
-    monkeypatch.setattr(type(bench.engine.cluster), "require", require)
-
-    with pytest.raises(UnsupportedOperation, match=MOVE_SCOPES.subject):
-        await start(bench, archive, text="a")
-
-    assert await bench.store.move_tasks() == []
 
 
 async def test_a_replay_needs_the_right_to_send_to_the_queues_that_it_selects(bench):
