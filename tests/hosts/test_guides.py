@@ -218,7 +218,7 @@ def test_the_guide_of_one_server(network):
 
     paste(find_step("cqs-backup.timer"))
     server.stop()
-    paste(find_step("rescued.db"))
+    paste(Guide("../reference/failures.md").find_block("rescued.db"))
     paste(guide.find_command("cqs restore /backup") + " --replace")
     paste(Guide("operations.md").find_command("cqs key reseal --config"))
     server.start()
