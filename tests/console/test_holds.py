@@ -45,7 +45,7 @@ async def test_alarm_of_age_names_the_rate_and_blames_no_consumer(desk):
     words = (await desk.get(ORDERS)).words
 
     assert "its oldest message is 2 h old. Held back by its rate of 0.25 deliveries a second." in words
-    assert "Consumers" not in words
+    assert words.count("Consumers") == 1, "only the tab"
 
 
 @pytest.mark.parametrize(("tags", "is_alarming"), [({}, True), ({"cqs:concurrency": "10"}, False)])
