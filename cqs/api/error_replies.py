@@ -12,11 +12,11 @@ from urllib.parse import quote
 
 import structlog
 
-from cqs.api import optional_calls
+from cqs import errors
 from cqs.api.admission import Admission
 from cqs.api.auth.refusal_log import RefusalLog
 from cqs.api.call import Call
-from cqs.api.errors import RETRY_AFTER_S, UNAVAILABLE, build_retry_headers
+from cqs.api.errors import RETRY_AFTER_S, UNAVAILABLE, UnknownOperation, build_retry_headers
 from cqs.api.protocol import other_services
 from cqs.api.request import STANDBY, Head, Reply, is_from_command
 from cqs.errors import (
@@ -31,6 +31,7 @@ from cqs.errors import (
 )
 from cqs.model.action_table import ACTIONS
 from cqs.model.identity import Mode
+from cqs.shapes.shape import Shape
 from cqs.util.clock import Clock
 from cqs.util.disclosure import is_local, redact_refusal
 from cqs.util.token_bucket import TokenBuckets
@@ -43,6 +44,17 @@ head of a response."""
 _UNQUOTED = " !\"#$&'()*+,/:;<=>?@[]^`{|}"
 _UNAVAILABLE_TEXT = str(ServiceUnavailable())
 _log = structlog.get_logger("cqs.api")
+_OPTIONAL_HEADER = b"x-cqs-optional"
+_OPTIONAL_READS = frozenset(
+    {
+        "GetNodeStatistics",
+        "GetQueueUrl",
+        "GetSubscriptionAttributes",
+        "ListDeadLetterSourceQueues",
+        "ListQueueTags",
+        "ListQueues",
+    }
+)
 
 
 class ErrorReplies:
@@ -57,7 +69,7 @@ class ErrorReplies:
         """Returns the error's code and the reply. The code is "" if an optional call was declined, which does not count
         as a failure."""
         request, head, action = call.request, call.head, call.action
-        is_declined = optional_calls.is_declined(error, head, action, call.given)
+        is_declined = declines_optional_call(error, head, action, call.given)
         log = self._refusals.log_declined if is_declined else self._refusals.log
         log(error, request, head, request_id, action, call.caller)
         if not action and (service := other_services.find_service(request, head)):
@@ -119,7 +131,7 @@ def is_all_or_nothing(action: str) -> bool:
 
 def _is_look_up(error: SqsError, head: Head) -> bool:
     """Returns whether a `cqs` command has missed a queue. It may have expected that, or else shows the hint itself."""
-    is_command = is_from_command(head) or optional_calls.is_marked(head)
+    is_command = is_from_command(head) or is_marked_optional(head)
     return is_command and isinstance(error, QueueDoesNotExist)
 
 
@@ -130,3 +142,35 @@ def _redact(call: Call, error: Exception) -> Exception:
     if isinstance(error, NotServing) and not (is_open and is_local(call.request.peer, call.head.items())):
         return NotServing(redact_refusal(error.text))
     return error
+
+
+def is_marked_optional(head: Head) -> bool:
+    """Returns whether the client claims that the call is optional."""
+    return head.get(_OPTIONAL_HEADER) == b"true"
+
+
+def declines_optional_call(error: Exception, head: Head, action: str, given: Shape | None) -> bool:
+    """Returns whether the error only declines an optional call. `given` is None unless the call was authenticated and
+    decoded.
+
+    A call is optional if its client can do without it, such as the question whether a queue is paused before a send.
+    Such a call is authorized and answered as any other. If it is declined, it does not count as failed, and is logged
+    as no refusal. Any client can claim that a call is optional, so that holds only for a few reads, which show no
+    message, policy or user, and never for a wrong key or signature.
+    """
+    if not is_marked_optional(head):
+        return False
+    if given is not None:
+        is_denied = isinstance(error, errors.AccessDenied | errors.QueueDoesNotExist | errors.NotFound)
+        return is_denied and _may_be_optional(action, given)
+    if isinstance(error, errors.MissingAuthenticationToken):
+        return action == "ListQueues"  # That is how `cqs env` asks whether the server wants a key.
+    return isinstance(error, UnknownOperation)  # A strict server lacks the extensions.
+
+
+def _may_be_optional(action: str, given: Shape) -> bool:
+    if action == "GetQueueAttributes":
+        return {"All", "Policy"}.isdisjoint(getattr(given, "attribute_names", None) or ())
+    if action == "PeekKeptCopies":
+        return getattr(given, "max_results", None) == 0
+    return action in _OPTIONAL_READS

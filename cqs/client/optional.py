@@ -1,5 +1,5 @@
 """Marks the calls that a client can do without, such as one that only serves a warning. The server authorizes them as
-any other, but does not take it for a fault if the caller may not make them (`cqs.api.optional_calls`)."""
+any other, but does not take it for a fault if the caller may not make them (`cqs.api.error_replies`)."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -8,8 +8,9 @@ secret may also be read from a file (`CQS_X_FILE`, `--x-file`, `x_file`), so tha
 import difflib
 import os
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
+from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -19,7 +20,6 @@ from cqs.config.queues import DeclaredQueue, read_queues
 from cqs.config.schema import Schema, Setting, sections
 from cqs.config.settings import Config, settings
 from cqs.config.topics import DeclaredTopic, read_topics
-from cqs.config.unused_flags import describe_unused_flags
 from cqs.errors import ConfigError, UnreadableText
 from cqs.model.options.tag_names import describe_unused_tags
 from cqs.util.files import read_change_time
@@ -286,3 +286,40 @@ def _unknown(key: str, origin: str, spelled: str, names: list[str]) -> ConfigErr
     nearest = difflib.get_close_matches(spelled, names, n=1, cutoff=0.4)
     hint = f"; did you mean {nearest[0]}?" if nearest else ";"
     return ConfigError(f"{key}: no such setting ({origin}){hint} `cqs config` lists all")
+
+
+def describe_unused_flags(config: Config, origins: Mapping[str, str]) -> list[str]:
+    """Returns a warning for each flag that has no effect, because it tunes a part of the server that is not in use.
+    `origins` are those of `Loaded`.
+
+    Files and variables are not judged: set-ups of several kinds may share them.
+    """
+    return [
+        f"{name}: ({origin}) has no effect {reason}"
+        for reason, patterns in _list_unused(config)
+        for name, origin in origins.items()
+        if origin.startswith("flag ") and any(fnmatchcase(name, pattern) for pattern in patterns.split())
+    ]
+
+
+def _list_unused(config: Config) -> Iterator[tuple[str, str]]:
+    """Yields the end of a warning, and the patterns of the settings that it is about."""
+    backends, journal = config.backends, config.journaling.journal
+    if not backends.postgres:
+        yield "without postgres", "postgres_schema pair_lease hold_timeout disk_replicated database_capacity"
+    if not backends.cassandra:
+        yield "without cassandra", "cassandra_*"
+    if not (backends.redis or backends.cassandra):  # A cluster has a stored list of Redis servers.
+        yield "without redis", "redis_*"
+    if backends.postgres or backends.cassandra or config.storage.is_in_memory:
+        yield "without SQLite", "sqlite_writer"
+    if config.storage.is_in_memory:
+        yield "with in_memory", "accept_data_loss"
+    if journal == "off":
+        yield "while the journal is off", "journal_dir journal_node journal_file_* journal_max"
+    if journal != "sampled":
+        yield "unless journal is sampled", "journal_sample"
+    if not config.bounds.request_rate:
+        yield "without request_rate", "request_burst"
+    if not config.monitoring.is_console:
+        yield "without the console", "reports_dir audit_url console_oidc_*"

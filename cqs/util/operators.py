@@ -14,11 +14,17 @@ import asyncio
 import hmac
 import os
 import pwd
+import struct
 from collections.abc import Collection
 from contextlib import suppress
+from ipaddress import ip_address
+from pathlib import Path
 
 from cqs.util.disclosure import HttpRequest, is_from_here
-from cqs.util.socket_owner import find_peer_uid
+
+SOCKET_TABLES = Path("/proc/self/net/tcp"), Path("/proc/self/net/tcp6")
+_ESTABLISHED = "01"
+"""The state of an open connection. A socket that its process has closed can be listed as root's."""
 
 
 class Operators:
@@ -70,3 +76,27 @@ def _has_token(request: HttpRequest, token: str) -> bool:
     header = next((value for name, value in request.raw_headers if name.lower() == b"authorization"), b"")
     scheme, _, given = header.partition(b" ")
     return scheme.lower() == b"bearer" and hmac.compare_digest(given.strip(), os.fsencode(token))
+
+
+def find_peer_uid(peer: tuple[str, int], own: tuple[str, int]) -> int | None:
+    """Returns the id of the user whose socket at `peer` is connected to `own`, or None if there is none. It blocks for
+    a time that grows with the machine's connections.
+
+    It reads the kernel's table of this machine's TCP sockets, which only Linux has.
+    """
+    ends = zip(_spell(*peer), _spell(*own), strict=False)
+    wanted = [f": {source} {target} {_ESTABLISHED} " for source, target in ends]
+    for table in SOCKET_TABLES:
+        with suppress(OSError), table.open() as lines:
+            for line in lines:
+                if any(one in line for one in wanted):
+                    return int(line.split()[7])
+    return None
+
+
+def _spell(host: str, port: int) -> list[str]:
+    """Returns the ways in which the tables write an address. An IPv6 socket can have an IPv4 address."""
+    address = ip_address(host)
+    forms = [address, ip_address(f"::ffff:{address}")] if address.version == 4 else [address]
+    texts = ("".join(f"{word:08X}" for (word,) in struct.iter_unpack("=I", one.packed)) for one in forms)
+    return [f"{text}:{port:04X}" for text in texts]

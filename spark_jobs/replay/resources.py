@@ -9,12 +9,12 @@ from collections.abc import Mapping, Sequence
 from msgspec.structs import replace
 
 from cqs.client import CallFailed
+from cqs.model.flow import BACKOFF_MS_MAX, BACKOFF_MS_MIN, RATE_MAX, RATE_MIN
 from cqs.model.limits import DELAY_S_MAX, MESSAGE_SIZE_MAX, RETENTION_S_MAX, RETENTION_S_MIN
-from cqs.model.options.table import ARCHIVE
+from cqs.model.options.table import ARCHIVE, BACKOFF, RATE
 from cqs.model.options.tag_names import find_unused_tags
 from cqs.util.plural import counted
 from spark_jobs.replay.client import Client
-from spark_jobs.replay.flow import scale_flow
 from spark_jobs.replay.plan import SEND_ACTIONS, STEP_ACTIONS, Plan, QueuePlan, list_names, scale_lease_s, scale_s
 
 ROUTE_ATTRIBUTE = "cqs.to"
@@ -190,3 +190,19 @@ def try_call(client: Client, action: str, **request: object) -> bool:
     except CallFailed:
         return False
     return True
+
+
+def scale_flow(plan: Plan, queue: QueuePlan, speed: float) -> dict[str, str]:
+    """Returns the queue's tags at that speed, and lets the plan wait for the messages that they hold back. Speed 0
+    waits for nothing, so it has no rate and no back-off."""
+    tags = dict(queue.definition.tags)
+    if not speed:
+        return {name: value for name, value in tags.items() if name not in (RATE.name, BACKOFF.name)}
+    if rate := RATE.find(tags):
+        rate = min(RATE_MAX, max(RATE_MIN, rate * speed))
+        tags[RATE.name], plan.idle_s = f"{rate:f}".rstrip("0").rstrip("."), max(plan.idle_s, 2 / rate)
+    if backoff := BACKOFF.find(tags):
+        ends_ms = (min(BACKOFF_MS_MAX, max(BACKOFF_MS_MIN, one / speed)) for one in (backoff.min_ms, backoff.max_ms))
+        tags[BACKOFF.name] = "-".join(f"{round(one / 1_000)}s" for one in ends_ms)
+        queue.backoff = BACKOFF.find(tags)
+    return tags

@@ -12,7 +12,7 @@ import redis
 
 from cqs.cache.redis.sentinel import find_master
 from cqs.cache.redis.url import Address
-from cqs.cli.doctor.sentinel_checks import check_sentinels
+from cqs.cli.doctor.redis_checks import check_sentinels
 from cqs.client import Client
 from cqs.errors import CacheUnavailable
 from deploy.cluster.ports import free_ports

@@ -4,9 +4,10 @@ Each batch is stored with a checkpoint, from which an interrupted import continu
 subscription had not delivered when it was exported.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cache
+from hashlib import sha256
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -14,9 +15,18 @@ from msgspec.structs import replace
 from cqs.cli.transfer import Notify
 from cqs.cli.transfer.copying import to_import_entry
 from cqs.cli.transfer.destination import Batch, Destination
-from cqs.cli.transfer.export_format import BadLine, ContentLine, End, EntryLine, Line, MessageLine, QueueLine, TopicLine
+from cqs.cli.transfer.export_format import (
+    BadLine,
+    ContentLine,
+    End,
+    EntryLine,
+    Line,
+    MessageLine,
+    QueueLine,
+    TopicLine,
+    identify,
+)
 from cqs.cli.transfer.import_histories import begin_histories, restart_replays
-from cqs.cli.transfer.import_progress import FINISHED, Progress, finish
 from cqs.cli.transfer.import_queues import Target, blaming, build_entry, create_queues
 from cqs.cli.transfer.import_topics import (
     TopicTarget,
@@ -29,7 +39,10 @@ from cqs.cli.transfer.import_topics import (
 from cqs.client import CallFailed, Client
 from cqs.errors import CqsError, UnreadableText
 from cqs.model.topic import redact_url
+from cqs.shapes.extensions import PeekedMessage
 from cqs.util.plural import counted
+
+FINISHED = "finished"
 
 
 def create_definitions(
@@ -105,7 +118,7 @@ class Importer:
         self._flush()
         restart_replays(self.client, self._topics, self._targets, self.warn)
         with blaming(number):
-            finish(list(self._progresses.values()))
+            finish_import(list(self._progresses.values()))
         if self._earlier:
             self.warn(f"an interrupted import had stored or skipped {counted(self._earlier, 'message')} already")
         if self.skip > self._seen:
@@ -195,3 +208,62 @@ class Importer:
         if refusal:
             raise BadLine(batch.items[stored].number, refusal)
         self.show(f"importing: {counted(self._imported, 'message')}")
+
+
+class OtherInput(CqsError):
+    """Raised when the server's checkpoint was not made from these messages."""
+
+    def __init__(self) -> None:
+        super().__init__(
+            "an interrupted import from the same queue had other messages. Finish that one, or say "
+            "--restart, which stores the messages that both have twice"
+        )
+
+
+class Progress:
+    """Follows an import into one destination. The constructor raises CqsError.
+
+    The server stores a checkpoint for each queue, so that an interrupted import can continue from any machine.
+
+    An import is known by the name of its source queue. A checkpoint has the number of messages that are stored, and a
+    digest of them. A repeated import skips that many messages, but only if they have the same digest. The checkpoints
+    are removed at the end, so that importing a file again adds its messages again. The first queue's checkpoint is
+    removed last, and says FINISHED until then.
+    """
+
+    def __init__(self, destination: Destination, *, is_restart: bool) -> None:
+        self.destination = destination
+        self._count, self._digest = 0, sha256()
+        if is_restart:
+            destination.save("")
+        self.earlier = destination.checkpoint
+        """The checkpoint that an earlier run has left, until the input has reached it."""
+
+    @property
+    def checkpoint(self) -> str:
+        """The count and the digest of the messages that were added so far."""
+        return f"{self._count} {self._digest.hexdigest()}"
+
+    def add(self, message: PeekedMessage) -> bool:
+        """Takes the next message of the input. Returns whether an earlier run has stored it. Raises OtherInput."""
+        self._count += 1
+        self._digest.update(identify(message))
+        was_stored = bool(self.earlier)
+        if self.earlier.partition(" ")[0] == str(self._count):
+            if self.earlier != self.checkpoint:
+                raise OtherInput
+            self.earlier = ""
+        return was_stored
+
+
+def finish_import(progresses: Sequence[Progress]) -> None:
+    """Removes the checkpoints of an import whose input has ended. Raises OtherInput, CallFailed, or CqsError if a queue
+    was purged or another import is running."""
+    if not progresses:
+        return
+    mark = f"{FINISHED} {sha256(' '.join(one.checkpoint for one in progresses).encode()).hexdigest()}"
+    if any(one.earlier not in ("", mark) for one in progresses):
+        raise OtherInput
+    progresses[0].destination.save(mark)
+    for one in reversed(progresses):
+        one.destination.save("")

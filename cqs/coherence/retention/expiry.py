@@ -17,6 +17,7 @@ dead-letters expired messages loses none, so it holds only those whose retention
 
 import asyncio
 import math
+from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from itertools import islice
 from typing import NamedTuple
@@ -29,18 +30,19 @@ from cqs.coherence.evidence.intents import Intents
 from cqs.coherence.evidence.missing import MissingMessages
 from cqs.coherence.queues.registry_sync import RegistrySync
 from cqs.coherence.retention.clock_guard import HOLD_MS, ClockGuard
-from cqs.coherence.retention.expiry_log import ExpiryLog
 from cqs.coherence.shared import Mechanism
 from cqs.coherence.state.dirty_set import DirtySet
 from cqs.errors import CqsError
 from cqs.events import Write
 from cqs.model import ids
 from cqs.model.dead_letter_reason import Failure
-from cqs.model.queue import Queue
+from cqs.model.jobs.worker_report import QUEUE as WORKERS_QUEUE
+from cqs.model.queue import Queue, QueueName
 from cqs.model.sharding.shard import shard_of
 from cqs.store.damage import Damaged
 from cqs.store.interface import Stored
 from cqs.telemetry.audit.intent import Intent
+from cqs.util.clock import Clock
 from cqs.util.failures import Work, isolate, report_progress
 from cqs.util.loops import Loop
 
@@ -52,6 +54,8 @@ MOVE_LEASE_MS = 30_000
 REASON = "the retention period ended"
 _log = structlog.get_logger("cqs.expiry")
 _WORK = Work("expiry", "Expired messages are not removed.")
+LOG_PERIOD_S = 60.0
+NAMED_MAX = 20
 
 
 class _Hold(NamedTuple):
@@ -275,3 +279,30 @@ class Expiry(Mechanism):
         if not self.registry.is_archive(queue.key):
             self._expiry_log.record(queue, len(addresses))
         self.intents.end(opened)
+
+
+class ExpiryLog:
+    """Adds up expired messages, and logs them at most every LOG_PERIOD_S: a line for each of the NAMED_MAX queues that
+    lost most, and one for all others. The reports of workers are meant to expire, and are left out."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._counts: Counter[QueueName] = Counter()
+        self._due_s = -math.inf
+
+    def record(self, queue: Queue, count: int) -> None:
+        if count and queue.name != WORKERS_QUEUE:
+            self._counts[queue.key] += count
+
+    def flush_if_due(self) -> None:
+        if self._counts and self._clock.monotonic_s() >= self._due_s:
+            self.flush()
+
+    def flush(self) -> None:
+        """Logs what has expired since the last lines."""
+        ranked, self._counts = self._counts.most_common(), Counter()
+        self._due_s = self._clock.monotonic_s() + LOG_PERIOD_S
+        for name, count in ranked[:NAMED_MAX]:
+            _log.warning("messages_expired", account=name.account, queue=name.name, messages=count)
+        if others := ranked[NAMED_MAX:]:
+            _log.warning("messages_expired", other_queues=len(others), messages=sum(count for _, count in others))

@@ -4,6 +4,7 @@ Each Django task becomes a task of an `App` when it is defined. A worker never i
 picks a backend with other options by `using(backend=...)`, the job goes to a second task of the app, called PATH@ALIAS.
 """
 
+import asyncio
 import dataclasses
 import json
 import math
@@ -13,8 +14,9 @@ import string
 import sys
 import threading
 import traceback
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from concurrent.futures import Future
+from contextlib import ExitStack, suppress
 from datetime import datetime, timedelta
 from functools import partial
 from inspect import iscoroutinefunction
@@ -22,8 +24,10 @@ from types import ModuleType
 from typing import Any
 from urllib.parse import quote, unquote
 
+from asgiref.sync import async_to_sync
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
+from django.db import connections
 from django.tasks import TaskContext, TaskResult, TaskResultStatus, signals, task_backends
 from django.tasks.backends.base import BaseTaskBackend
 from django.tasks.base import Task as BaseTask
@@ -34,7 +38,9 @@ from django.utils.module_loading import import_string
 
 from cqs.consumer.app import App
 from cqs.consumer.completion import call_plainly
-from cqs.consumer.django.coroutines import run_in_thread
+from cqs.consumer.definitions.handler import Handler
+from cqs.consumer.execution.threads import Threads
+from cqs.consumer.forks import ForkBoundary
 from cqs.consumer.job import JobResult, Snooze, get_current_job
 from cqs.consumer.task import Task
 from cqs.model.limits import GROUP_OR_DEDUP_ID
@@ -338,3 +344,50 @@ def _select_task_options(options: Mapping[str, Any]) -> dict[str, Any]:
 
 def _normalize_key(key: object) -> object:
     return json.dumps(key) if key is None or isinstance(key, bool) else _normalize(key)
+
+
+async def run_in_thread(handler: Handler, run: Callable[[Callable[..., object]], object]) -> object:
+    """Calls `run` within the plain middleware, with a function `call(task, *args, **kwargs)` for the Django task.
+    Ends only when the thread does, also if it is cancelled.
+
+    It runs an async task as Django's own backends do, and lets the worker cancel it:
+
+        the worker's loop ── waits for ──► a thread: middleware, signals, queries ── waits for ──► the task's own loop
+                └──────────────────────────────── passes a cancellation on ───────────────────────────────▲
+
+    So middleware and receivers may query the database, and a task that blocks its loop stops no other job.
+    """
+    started: Future[asyncio.Task[Any]] = Future()
+    value = None
+
+    async def call(task: Any, /, *args: object, **kwargs: object) -> object:
+        current = asyncio.current_task()
+        assert current is not None
+        started.set_result(current)
+        awaitable: Awaitable[object] = task.func(*args, **kwargs)
+        return await awaitable
+
+    def work() -> None:
+        nonlocal value
+        with ExitStack() as stack:
+            stack.callback(connections.close_all)
+            handler.enter_plain_middleware(get_current_job(), stack)
+            with ForkBoundary():
+                value = run(async_to_sync(call))
+
+    threads = Threads()
+    returned = threads.start(work)
+    threads.close()
+    while not returned.done():
+        try:
+            await asyncio.shield(returned)
+        except asyncio.CancelledError:
+            started.add_done_callback(_cancel)
+    if (error := returned.result()) is not None:
+        raise error
+    return value
+
+
+def _cancel(started: Future[asyncio.Task[Any]]) -> None:
+    with suppress(RuntimeError):  # its loop has ended
+        started.result().get_loop().call_soon_threadsafe(started.result().cancel)

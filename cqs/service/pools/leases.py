@@ -12,23 +12,29 @@ from enum import Enum, StrEnum
 from functools import partial
 
 import msgspec
+import structlog
+from msgspec.structs import replace
 
 from cqs.cache.interface import Outcome, Ticket
 from cqs.coherence.paths.lease_path import QueuePurged
 from cqs.coherence.paths.shard_router import call_by_shard
-from cqs.errors import QueueDoesNotExist, SqsError
+from cqs.errors import InvalidParameterValue, QueueDeletedRecently, QueueDoesNotExist, QueueNameExists, SqsError
 from cqs.model.dead_letter_reason import Failure
+from cqs.model.limits import REDRIVE_COUNT_MAX, RETENTION_S_MAX, TAGS_MAX
 from cqs.model.pool import name_dead_letter_queue
-from cqs.model.queue import Queue
+from cqs.model.queue import DEAD_LETTER, EXPIRED_TAG, Queue, QueueName, Redrive
 from cqs.model.receipt import Receipt
+from cqs.service import queue_rules, queues
 from cqs.service.delete import FENCE_MS
 from cqs.service.engine import Engine
-from cqs.service.pools import dead_letter_queue
+from cqs.service.inheritance import inherit_policy
 from cqs.service.pools.rules import require_pool
+from cqs.service.queue_update import edit
 from cqs.store.interface import TargetGone
 from cqs.util.aio import run_concurrently
 
 _AT_ONCE = 100
+_log = structlog.get_logger("cqs.queues")
 
 
 class Kind(StrEnum):
@@ -127,7 +133,7 @@ async def _dead_letter(engine: Engine, queue: Queue, changes: Sequence[Change]) 
     newest = queue if engine.registry.dead_letter_queue(queue) else await registry_sync.reread(queue)
     extensions = [msgspec.structs.replace(one, for_ms=FENCE_MS) for one in changes]
     if newest.settings.redrive is None and Result.DONE in await _extend(engine, queue, extensions):
-        newest = await dead_letter_queue.provide(engine, newest)
+        newest = await provide_dead_letter_queue(engine, newest)
     if redrive := newest.settings.redrive:
         await registry_sync.load_by_arn(redrive.target_arn)
     results = await _extend(engine, queue, extensions)
@@ -170,3 +176,51 @@ def _to_result(outcome: Outcome) -> Result:
 
 
 _ACTS = {Kind.EXTEND: _extend, Kind.COMPLETE: _complete, Kind.REQUEUE: _requeue, Kind.DEAD_LETTER: _dead_letter}
+
+
+async def provide_dead_letter_queue(engine: Engine, pool: Queue) -> Queue:
+    """Makes NAME-dead the pool's dead-letter queue, unless it has a redrive policy by now, and returns the pool. The
+    pool stays without a policy if that queue can't be created, or refuses the pool.
+
+    Either way the pool gets the tag `cqs:expired`. With it, retention does not delete a failed job that has to stay in
+    the pool. Idempotent. Raises as `queue_update.edit`.
+
+    The server does this itself when the first job fails for good, so it holds however the pool was made, and whatever
+    its worker's key may do.
+    """
+    target = await _find_or_create(engine, pool)
+
+    def change(current: Queue) -> Queue:
+        if current.settings.redrive is not None:
+            return current
+        if len(current.tags) < TAGS_MAX:
+            current = replace(current, tags={**current.tags, EXPIRED_TAG: DEAD_LETTER})
+        if target is None or target.key == current.key:
+            return current
+        settings = replace(current.settings, redrive=Redrive(target.arn, REDRIVE_COUNT_MAX))
+        try:
+            queue_rules.check_redrive(engine.registry, current.key, None, settings)
+        except InvalidParameterValue:
+            return current
+        return replace(current, settings=settings, modified_ms=engine.clock.now_ms())
+
+    changed = await edit(engine, pool, change)
+    if redrive := changed.settings.redrive:
+        _log.info("dead_letter_queue_set", queue=pool.name, account=pool.account, target=redrive.target_arn)
+    return changed
+
+
+async def _find_or_create(engine: Engine, pool: Queue) -> Queue | None:
+    """Returns the queue NAME-dead. A new one keeps messages for 14 days, and guards them as the pool does: it has the
+    same encryption and access policy."""
+    key, settings = QueueName(pool.account, name_dead_letter_queue(pool.name)), pool.settings
+    changes: dict[str, object] = {
+        "retention_ms": RETENTION_S_MAX * 1_000,
+        "kms_key_id": settings.kms_key_id,
+        "policy": inherit_policy(settings.policy, pool.name, key.name),
+    }
+    if settings.is_sse_asked:
+        changes["is_sse_managed"] = True
+    with suppress(QueueNameExists, QueueDeletedRecently):
+        return await queues.create(engine, key, changes, {}, pool.region)
+    return await engine.coherence.registry_sync.read_current(key)

@@ -18,8 +18,8 @@ No request ever waits for the journal or fails because of it. Events that do not
 full disk, are counted, and the count becomes a line. Numbers are assigned when a line is written, so any gap in them
 means lost events.
 
-journal.py, values.py, consumers.py, buffer.py and recorder_process.py are the server's part; recording.py, recorder.py,
-recovery.py, orphans.py, lines.py, writer.py and files.py the recorder's. They share spool.py and records.py, and
-reader.py parses the files. With `journal_url`, uploader.py runs another process, uploading.py, which copies finished
-files to archive.py. This module imports nothing: the recorder's process needs only its own part.
+journal.py, values.py, buffer.py and recorder_process.py are the server's part; recording.py, recorder.py, recovery.py,
+lines.py, writer.py and files.py the recorder's. They share spool.py and records.py, and reader.py parses the files.
+With `journal_url`, uploader.py runs another process, uploading.py, which copies finished files to archive.py. This
+module imports nothing: the recorder's process needs only its own part.
 """

@@ -8,6 +8,7 @@ a whole queue are always written. The event of a publish is sampled by the addre
 own id if it made none.
 """
 
+from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from itertools import compress
@@ -18,7 +19,19 @@ from msgspec.json import encode
 from msgspec.structs import replace
 
 from cqs.cache.interface import Received
-from cqs.events import ARCHIVED, DUPLICATE, STATED_MAX, UNMATCHED, CallCounts, Definition, EventName, Found, Write
+from cqs.events import (
+    ARCHIVED,
+    DUPLICATE,
+    SLOT_MS,
+    STATED_MAX,
+    UNMATCHED,
+    CallCounts,
+    ConsumerCalls,
+    Definition,
+    EventName,
+    Found,
+    Write,
+)
 from cqs.model import ids
 from cqs.model.message import Message
 from cqs.model.queue import Queue
@@ -28,7 +41,6 @@ from cqs.telemetry.audit.faults import Fault, encode_faults
 from cqs.telemetry.audit.intent import Intent
 from cqs.telemetry.audit.runs import Run, encode_runs
 from cqs.telemetry.journal.buffer import Buffer
-from cqs.telemetry.journal.consumers import ConsumerCounter
 from cqs.telemetry.journal.files import node_name
 from cqs.telemetry.journal.options import JournalOptions
 from cqs.telemetry.journal.recorder_process import RecorderProcess
@@ -401,3 +413,33 @@ class Journal:
 
     def _is_chosen(self, address: int) -> bool:
         return self._sample_every == 1 or crc32(address.to_bytes(16, "big")) % self._sample_every == 0
+
+
+class ConsumerCounter:
+    """Holds the counts of calls that are not yet in the journal. It belongs to the event loop.
+
+    It counts the calls that consumers make, so that a load test can repeat them. The events of messages can't show
+    them: concurrent calls are joined, and no event says what a receive asked for.
+    """
+
+    def __init__(self, clock: Clock) -> None:
+        self._now_ms = clock.now_ms
+        self._slots: dict[tuple[str, str, str, int, int, bool], dict[int, int]] = defaultdict(dict)
+
+    def count(
+        self, queue: Queue, action: str, size: int, wait_ms: int = 0, took_ms: int = 0, is_empty: bool = False
+    ) -> None:
+        """Counts a call that began `took_ms` ago."""
+        slots = self._slots[queue.account, queue.name, action, size, wait_ms, is_empty]
+        slot = (self._now_ms() - took_ms) // SLOT_MS
+        slots[slot] = slots.get(slot, 0) + 1
+
+    def take(self) -> list[ConsumerCalls]:
+        """Returns the counts, and forgets them."""
+        taken = []
+        for (account, name, action, size, wait_ms, is_empty), slots in self._slots.items():
+            first = min(slots)
+            counts = [((slot - first) * SLOT_MS, count) for slot, count in slots.items()]
+            taken.append(ConsumerCalls(f"{account}/{name}", action, size, wait_ms, is_empty, first * SLOT_MS, counts))
+        self._slots.clear()
+        return taken

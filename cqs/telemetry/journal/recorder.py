@@ -12,15 +12,19 @@ repeats the step, so each event is written once:
 """
 
 import marshal
+import os
 import random
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any
+
+import msgspec
 
 from cqs.events import EventName
 from cqs.telemetry.audit.faults import CRASH, Fault, encode_faults
-from cqs.telemetry.journal import files, orphans, records
+from cqs.telemetry.journal import files, records
 from cqs.telemetry.journal import spool as spools
 from cqs.telemetry.journal.lines import Numberer
 from cqs.telemetry.journal.options import JournalOptions
@@ -28,10 +32,12 @@ from cqs.telemetry.journal.records import BEGIN, DROPPED, END, Note, Orphans, Pl
 from cqs.telemetry.journal.spool import Spool
 from cqs.telemetry.journal.writer import Writer
 from cqs.util.clock import Clock
+from cqs.util.files import lock
 
 RETRY_MS = 1_000
 _STEP_BYTES = 1 << 18
 """About the most bytes of records that are written at once."""
+_ORPHANS_FOLDER = ".intents"
 
 
 @dataclass
@@ -148,7 +154,7 @@ class Recorder:
             self._save()
 
         with suppress(OSError):
-            orphans.adopt(self._rules.folder, keep)
+            _adopt_orphans(self._rules.folder, keep)
 
     def close(self, *, may_prune: bool = True) -> None:
         """Ends the incarnation of a server that has stopped or died, and deletes its spool. Idempotent; never raises
@@ -178,7 +184,7 @@ class Recorder:
             self._write(calls)
         unsettled = [intents for intents in state.intents.values() if any(one[0] != records.HIDE for one in intents)]
         left = {f"{state.incarnation}.{index}": records.to_orphans(intents) for index, intents in enumerate(unsettled)}
-        orphans.leave(self._rules.folder, state.incarnation, left)
+        _leave_orphans(self._rules.folder, state.incarnation, left)
         if spool.is_incomplete or state.unreported:
             self._writer.abandon()
         else:
@@ -272,3 +278,31 @@ def _count(calls: Sequence[Record]) -> int:
 
 def _reason_of(error: OSError) -> str:
     return error.strerror or str(error)
+
+
+def _leave_orphans(folder: Path, incarnation: str, orphans: Orphans) -> None:
+    """Stores the orphans, if there are any. Raises OSError.
+
+    Orphans are the intents that were open when their server ended. Another server of the folder adopts them.
+
+    They wait in `.intents/INCARNATION.json`. A kill may hand them over twice, and they are then settled twice.
+    """
+    if orphans:
+        part = folder / _ORPHANS_FOLDER / f"{incarnation}.part"
+        part.parent.mkdir(mode=0o750, exist_ok=True)
+        try:
+            part.write_bytes(msgspec.json.encode(orphans))
+            part.rename(part.with_suffix(".json"))
+        finally:
+            part.unlink(missing_ok=True)
+
+
+def _adopt_orphans(folder: Path, keep: Callable[[Orphans], None]) -> None:
+    """Gives the orphans of each file to `keep`, and then deletes the file. Those of a file that a power failure has
+    damaged are left to the census. Raises OSError."""
+    for path in (folder / _ORPHANS_FOLDER).glob("*.json"):
+        with suppress(FileNotFoundError), path.open("rb") as file:
+            if lock(file.fileno()) and os.fstat(file.fileno()).st_nlink:
+                with suppress(ValueError, RecursionError):
+                    keep(msgspec.json.decode(file.read(), type=Orphans))
+                path.unlink()

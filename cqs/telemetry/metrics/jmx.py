@@ -7,7 +7,9 @@
 Figures of recent traffic cover the last ten minutes.
 """
 
+import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from fnmatch import fnmatchcase
 from itertools import accumulate
 
 import msgspec
@@ -19,7 +21,6 @@ from cqs.cache.holds import Hold
 from cqs.cache.interface import Counts
 from cqs.model.identity import DEFAULT_ACCOUNT
 from cqs.model.queue import QueueName
-from cqs.telemetry.metrics import object_name
 from cqs.telemetry.metrics.declarations import MESSAGE_TIME_BOUNDS
 from cqs.telemetry.metrics.depths import age_s
 from cqs.telemetry.metrics.node import compute_mean_s, hit_ratio
@@ -27,6 +28,11 @@ from cqs.telemetry.metrics.workers import Buckets, Share
 
 DOMAIN = "cqs"
 Value = float | int | str
+_PROPERTY = re.compile(
+    r"""\* (?: , | \Z )
+      | (?P<key> [^,=:*?\n]+ ) = (?P<value> "(?:[^"\\\n]|\\["\\*?n])*" | [^,=:"\n]* ) (?: ,(?!\Z) | \Z )""",
+    re.VERBOSE,
+)
 
 
 class Facts(msgspec.Struct, frozen=True, kw_only=True):
@@ -71,7 +77,7 @@ class NoSuchAttribute(LookupError):
 class Query(msgspec.Struct, frozen=True):
     """Selects beans by their names, and one attribute of each or all of them."""
 
-    pattern: object_name.NamePattern
+    pattern: NamePattern
     attribute: str | None = None
 
     def select(self, beans: Iterable[Bean]) -> list[Bean]:
@@ -95,7 +101,7 @@ def parse_query(qry: str | None, get: str | None) -> Query:
         if not attribute or "::" in attribute:
             raise ValueError("Write get as NAME::ATTRIBUTE, such as cqs:type=Node::MessagesInQueue.")
     try:
-        return Query(object_name.parse(text), attribute)
+        return Query(parse_pattern(text), attribute)
     except ValueError as error:
         raise ValueError(f"{text!r} is not an object name, such as cqs:type=Queue,name=orders: {error}.") from error
 
@@ -221,3 +227,51 @@ def _numbers(bean: Bean) -> Iterator[tuple[str, float]]:
                 yield f"{full}_{key}", number
         elif not isinstance(value, str):
             yield full, value
+
+
+class NamePattern(msgspec.Struct, frozen=True):
+    """Holds a parsed pattern. `is_open` says whether a bean may have more keys than `properties`.
+
+    It selects beans with the rules of Java's `javax.management.ObjectName`:
+
+        cqs:name=orders,type=Queue      the bean with exactly these keys, in any order
+        cqs:type=Queue,*                `*` as a property allows further keys
+        c?s:type=Queue,name=order*      in the domain or a value, `*` is any text and `?` is one character
+        cqs:type=Queue,name="a,b"       quotes belong to the value, so a quoted value matches no bare one
+
+    The beans of CQS have no quoted values.
+    """
+
+    domain: str
+    properties: Mapping[str, str]
+    is_open: bool
+
+    def matches(self, domain: str, keys: Mapping[str, str]) -> bool:
+        """Returns whether the pattern selects this name. An empty domain in the pattern is the server's default, and so
+        matches."""
+        return (
+            (self.is_open or len(keys) == len(self.properties))
+            and _fits(domain, self.domain or domain)
+            and all(key in keys and _fits(keys[key], value) for key, value in self.properties.items())
+        )
+
+
+def parse_pattern(text: str) -> NamePattern:
+    """Parses a pattern; "" selects all beans. Raises ValueError with the reason if it is malformed."""
+    domain, _, rest = (text or "*:*").partition(":")
+    if not rest or "\n" in domain:
+        raise ValueError("it needs a domain on one line, a colon and properties")
+    properties: dict[str | None, str] = {}
+    start = 0
+    while start < len(rest):
+        found = _PROPERTY.match(rest, start)
+        if found is None:
+            raise ValueError(f"it needs key=value or *, with commas between them, at {rest[start:]!r}")
+        if found["key"] in properties:
+            raise ValueError(f"it has {found['key'] or '*'} twice")
+        properties[found["key"]], start = found["value"], found.end()
+    return NamePattern(domain, {key: value for key, value in properties.items() if key}, is_open=None in properties)
+
+
+def _fits(text: str, pattern: str) -> bool:
+    return fnmatchcase(text, pattern.replace("[", "[[]"))

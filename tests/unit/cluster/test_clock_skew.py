@@ -5,8 +5,7 @@ from collections.abc import Callable
 
 import pytest
 
-from cqs.cluster.clock_skew import ClockSkew
-from cqs.cluster.membership import HEARTBEAT_MS, Membership
+from cqs.cluster.membership import HEARTBEAT_MS, ClockSkew, Membership
 from cqs.server.runtime.readiness import CLOCK_SKEW_MS_MAX, find_clock_skew
 from cqs.store.coordination import MemoryCluster, MemoryCoordination, Node
 from cqs.testing.clock import ManualClock

@@ -13,7 +13,7 @@ from cqs.model.queue import QueueName
 from cqs.model.topic import KEPT_ACCOUNT
 from cqs.service import queues
 from cqs.service.inheritance import inherit_policy
-from cqs.service.pools import dead_letter_queue
+from cqs.service.pools.leases import provide_dead_letter_queue
 from tests.support.engine import ACCOUNT, make_bench
 from tests.support.shell import shell as shell
 from tests.unit.service.topics.publishing import arn_of, create_topic, publish, subscribe
@@ -94,7 +94,7 @@ async def test_the_dead_letter_queue_of_a_pool_inherits_a_deny_by_a_pattern():
     bench = await make_bench()
     pool = await bench.create("payroll", {"cqs:pool": "true"}, policy=write_deny(arn_of("*roll")), is_sse_managed=True)
 
-    await dead_letter_queue.provide(bench.engine, pool)
+    await provide_dead_letter_queue(bench.engine, pool)
 
     check_guarded(find(bench, "payroll-dead"))
 

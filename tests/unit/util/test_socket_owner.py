@@ -3,7 +3,7 @@
 import os
 import socket
 
-from cqs.util.socket_owner import find_peer_uid
+from cqs.util.operators import find_peer_uid
 
 
 def test_only_an_open_connection_has_an_owner():

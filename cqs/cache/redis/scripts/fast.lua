@@ -1,8 +1,8 @@
 -- Begins the fast path of put, take, fence and remove: the usual case, without records or a line.
 --
 -- A fast path is the body of a function. Either it returns nil before it has written anything, and the general script
--- goes on; or it leaves the same keys and gives the same reply as the general script would. So it can be deleted, and a
--- test compares the scripts with and without it.
+-- goes on; or it leaves the same keys and gives the same reply as the general script would. A test compares the scripts
+-- with and without it. Without the fast paths, Redis takes about twice as long for a message.
 --
 -- The usual shard is a ready and whole standard or FIFO shard, without tenants or a late list, whose life need not be
 -- extended yet. Numbers stay text where they can, since formatting one costs as much as a command. A table is made

@@ -8,8 +8,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from cqs.cluster.membership import SKEW_MS_MAX
-from cqs.coherence.retention.expiry import DELETED_AT_ONCE
-from cqs.coherence.retention.expiry_log import NAMED_MAX
+from cqs.coherence.retention.expiry import DELETED_AT_ONCE, NAMED_MAX
 from cqs.errors import CqsError, OutcomeUnknown, StoreUnavailable
 from cqs.model.queue import Queue
 from cqs.model.sharding.shard import shard_of

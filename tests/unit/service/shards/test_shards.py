@@ -7,8 +7,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from cqs.cache.interface import State
-from cqs.cache.long_poll import EMPTY_S
-from cqs.cache.ready_shards import REFRESH_PICKS
+from cqs.cache.long_poll import EMPTY_S, REFRESH_PICKS
 from cqs.errors import InvalidParameterValue, ReceiptHandleIsInvalid, ServiceUnavailable, StoreUnavailable
 from cqs.model.layout import SHARDS_MAX, derive_uid, find_number
 from cqs.model.queue import Redrive, ThroughputLimit

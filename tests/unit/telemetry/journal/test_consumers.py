@@ -2,7 +2,7 @@
 
 from cqs.events import SLOT_MS, ConsumerCalls
 from cqs.model.queue import Queue
-from cqs.telemetry.journal.consumers import ConsumerCounter
+from cqs.telemetry.journal.journal import ConsumerCounter
 from cqs.testing.clock import ManualClock
 
 QUEUE = Queue(account="1", name="q", region="", uid=1, created_ms=0, modified_ms=0)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cqs.telemetry.metrics.object_name import parse
+from cqs.telemetry.metrics.jmx import parse_pattern
 
 BEANS = {
     "node": {"type": "Node"},
@@ -33,7 +33,7 @@ BEANS = {
     ],
 )
 def test_pattern_selects(pattern, selected):
-    assert [name for name, keys in BEANS.items() if parse(pattern).matches("cqs", keys)] == selected.split()
+    assert [name for name, keys in BEANS.items() if parse_pattern(pattern).matches("cqs", keys)] == selected.split()
 
 
 @pytest.mark.parametrize(
@@ -43,4 +43,4 @@ def test_pattern_selects(pattern, selected):
 )  # fmt: skip
 def test_malformed_pattern_is_refused(pattern):
     with pytest.raises(ValueError, match=r"^it"):
-        parse(pattern)
+        parse_pattern(pattern)
