@@ -57,6 +57,20 @@ def with_settings[C: Callable[..., Any]](function: C) -> C:
     return click.option("--config", "config_path", metavar="FILE", help=_FILE_HELP)(function)
 
 
+def with_config[C: Callable[..., Any]](function: C) -> C:
+    """Adds `--config`, for a command that reads a server's settings."""
+    text = "TOML file with the server's settings. [default: CQS_CONFIG]"
+    return click.option("--config", "config_path", metavar="FILE", help=text)(function)
+
+
+def with_data_options[C: Callable[..., Any]](function: C) -> C:
+    """Adds `--data-dir`, `--config` and `--master-key-file`, for a command that opens a server's data."""
+    folder = "Data directory of the server. [default: from the settings]"
+    key = "File with the server's master key, if the key is not in the data directory."
+    function = with_config(click.option("--master-key-file", metavar="FILE", help=key)(function))
+    return click.option("--data-dir", metavar="FOLDER", help=folder)(function)
+
+
 def load_settings(given: Mapping[str, object], environ: Mapping[str, str] = os.environ) -> Loaded[Config]:
     """Returns the settings from the options added by `with_settings`, the environment and the file. Raises
     ConfigError."""

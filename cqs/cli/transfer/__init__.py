@@ -6,7 +6,7 @@
     import_queues, import_topics      create what an export defines, in the caller's account
     listing                           lists all messages of a queue, and tells what it may lack
     destination                       stores batches of messages, each with a checkpoint, for all three commands
-    importer, mover                   what a checkpoint says of a file, and of a source that is being emptied
+    mover                             what a checkpoint says of a source that is being emptied
     copying, pool_calls, topic_calls  the calls to a server that they share
 
 Nothing here prints. Progress goes to the caller's `show`. Omissions and differences go to its `warn`.

@@ -6,7 +6,7 @@ from dataclasses import replace
 import click
 
 from cqs.cli.commands.no_effect import warn_of_no_effect
-from cqs.cli.commands.options import load_settings
+from cqs.cli.commands.options import load_settings, with_config
 from cqs.config import Config
 from cqs.errors import ConfigError
 from cqs.util.net import parse_hosts
@@ -20,9 +20,7 @@ def command() -> None:
 
 
 @command.command()
-@click.option(
-    "--config", "config_path", metavar="FILE", help="TOML file with the server's settings. [default: CQS_CONFIG]"
-)
+@with_config
 @click.option(
     "--cassandra",
     "hosts",

@@ -14,6 +14,7 @@ from typing import Any
 import click
 
 from cqs.cli.commands.identity.target import Target, choose_target
+from cqs.cli.commands.options import with_data_options
 from cqs.cli.commands.parameters import read_secret
 from cqs.cli.commands.server_command import NOT_FOUND, list_last, table
 from cqs.errors import NoSuchIdentity
@@ -73,18 +74,7 @@ def identity_command(
     above it as usual. With `is_first`, it creates the data directory if there is none yet; without, that is refused."""
 
     def made(function: Change) -> click.Command:
-        @click.option("--data-dir", metavar="FOLDER", help="Data directory of the server. [default: from the settings]")
-        @click.option(
-            "--config",
-            "config_path",
-            metavar="FILE",
-            help="TOML file with the server's settings. [default: CQS_CONFIG]",
-        )
-        @click.option(
-            "--master-key-file",
-            metavar="FILE",
-            help="File with the server's master key, if the key is not in the data directory.",
-        )
+        @with_data_options
         @click.option(
             "--endpoint",
             metavar="URL",

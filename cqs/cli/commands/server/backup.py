@@ -12,7 +12,7 @@ import click
 from cqs.auth.encryption import Cipher, list_unique_parts
 from cqs.auth.key_ring import Wrapped, list_all_keys, list_data_keys, list_locked
 from cqs.cli.commands.default_store import warn_of_other_store
-from cqs.cli.commands.options import load_settings
+from cqs.cli.commands.options import load_settings, with_data_options
 from cqs.coherence.sealing import build_message_check
 from cqs.config.data_dir import MASTER_KEY_FILE, resolve_data_dir
 from cqs.errors import CqsError
@@ -26,15 +26,7 @@ from cqs.util.private_file import replacing
 
 @click.command()
 @click.argument("file", type=click.Path(dir_okay=False, readable=False, path_type=Path))
-@click.option("--data-dir", metavar="FOLDER", help="Data directory of the server. [default: from the settings]")
-@click.option(
-    "--config", "config_path", metavar="FILE", help="TOML file with the server's settings. [default: CQS_CONFIG]"
-)
-@click.option(
-    "--master-key-file",
-    metavar="FILE",
-    help="File with the server's master key, if the key is not in the data directory.",
-)
+@with_data_options
 @click.option(
     "--allow-damaged", is_flag=True, help="If the server's data is damaged, save everything that can still be read."
 )

@@ -11,7 +11,7 @@ import msgspec
 
 from cqs.cli.commands.group import AliasedGroup
 from cqs.cli.commands.no_effect import warn_of_no_effect
-from cqs.cli.commands.options import load_settings
+from cqs.cli.commands.options import load_settings, with_config
 from cqs.cli.commands.server_command import table
 from cqs.config import values
 from cqs.errors import CannotStart
@@ -30,13 +30,10 @@ _KEPT = values.size(0, 1_000_000_000_000_000)
 
 def _with_location(inner: Callable[..., None]) -> Callable[..., None]:
     """Adds the options that say where the journal is."""
-    config = click.option(
-        "--config", "config_path", metavar="FILE", help="TOML file with the server's settings. [default: CQS_CONFIG]"
-    )
     folder = click.option(
         "--dir", "folder", metavar="FOLDER", help="Directory of the journal. [default: from the settings]"
     )
-    return folder(config(inner))
+    return folder(with_config(inner))
 
 
 def _in_folder(inner: Callable[..., None]) -> Callable[..., None]:

@@ -6,7 +6,7 @@ from pathlib import Path
 import click
 
 from cqs.auth.key_ring import retire_keys
-from cqs.cli.commands.options import load_settings
+from cqs.cli.commands.options import load_settings, with_data_options
 from cqs.cli.commands.server.backup import check_damage, describe
 from cqs.coherence.sealing import build_message_check
 from cqs.config.data_dir import MASTER_KEY_FILE
@@ -19,15 +19,7 @@ from cqs.util.clock import SystemClock
 
 @click.command()
 @click.argument("file", type=click.Path(exists=True, dir_okay=False, path_type=Path))
-@click.option("--data-dir", metavar="FOLDER", help="Data directory of the server. [default: from the settings]")
-@click.option(
-    "--config", "config_path", metavar="FILE", help="TOML file with the server's settings. [default: CQS_CONFIG]"
-)
-@click.option(
-    "--master-key-file",
-    metavar="FILE",
-    help="File with the server's master key, if the key is not in the data directory.",
-)
+@with_data_options
 @click.option(
     "--replace", is_flag=True, help="If the data directory already has data, move the old data into a subfolder."
 )
