@@ -51,6 +51,7 @@ def set_(session: Session, topic: str, retention: str, is_sure: bool) -> None:
     elif is_off:
         client.call_sns("UntagResource", ResourceArn=arn, TagKeys=[HISTORY_TAG])
     else:
+        require_histories(client, arn)
         client.call_sns("TagResource", ResourceArn=arn, Tags=[{"Key": HISTORY_TAG, "Value": tags[HISTORY_TAG]}])
     if session.is_json:
         session.show_json({"TopicArn": arn, "History": retention})
@@ -158,6 +159,17 @@ def choose_history(name: str, retention: str) -> tuple[dict[str, str], dict[str,
     if retention_ms % DAY_MS:
         raise click.UsageError("--history needs whole days on a FIFO topic, such as 1d")
     return {ARCHIVE_POLICY: json.dumps({"MessageRetentionPeriod": retention_ms // DAY_MS})}, {}
+
+
+def require_histories(client: Client, topic: str) -> None:
+    """Raises CallFailed if the server would store the tag `cqs:history` without keeping a history. The topic need not
+    exist."""
+    try:
+        with optional_calls():
+            client.call("DescribeHistory", TopicArn=topic)
+    except CallFailed as error:
+        if error.is_unknown_action:
+            raise CallFailed("--history needs a server of this version, without --strict") from error
 
 
 def build_replay_policy(session: Session, since: str, rate: int | None) -> str:

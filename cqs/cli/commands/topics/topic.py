@@ -68,6 +68,8 @@ def create(
             raise click.UsageError(f"give either --history, or {ARCHIVE_POLICY} or {HISTORY_TAG}")
         more_attributes, more_tags = history.choose_history(name, retention)
         attributes, tags = attributes | more_attributes, tags | more_tags
+        if more_tags:
+            history.require_histories(session.client, name)
     arn = create_topic(session.client, name, attributes, tags)
     session.warn(*check_resource_policy(attributes.get("Policy", ""), arn))
     session.warn(*portability.describe(portability.list_topic_faults(attributes, tags)))

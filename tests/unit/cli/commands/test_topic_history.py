@@ -2,6 +2,7 @@
 
 import pytest
 
+from cqs.client import CallFailed, Client
 from cqs.service import matches, peek
 from cqs.service.history import entries
 from tests.protocol.measured import measured
@@ -34,6 +35,24 @@ async def test_history_is_lengthened_at_once_but_cut_only_if_confirmed(shell, na
 
     assert "keeps no history" in str((await shell.run("topic", "search", name)).exception)
     await topic(shell, "delete", name, "--yes")
+
+
+@pytest.mark.parametrize("words", [("set", "plain"), ("create", "new")])
+async def test_server_that_would_only_store_the_tag_is_refused(shell, monkeypatch, words):
+    def call_old_server(client, action, **members):
+        if action == "DescribeHistory":
+            raise CallFailed("no", "UnknownOperationException", 400)
+        return call(client, action, **members)
+
+    call = Client.call
+    await topic(shell, "create", "plain")
+    monkeypatch.setattr(Client, "call", call_old_server)
+
+    result = await shell.run("topic", *words, "--history", "7d")
+
+    assert "needs a server of this version" in str(result.exception)
+    assert (await topic(shell, "ls")).split() == ["plain", "t"]
+    assert "cqs:history" not in await topic(shell, "show", "plain")
 
 
 async def test_topic_is_shown_with_the_retention_and_the_size_of_its_history(shell):
