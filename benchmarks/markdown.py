@@ -42,4 +42,5 @@ def describe_processor(machine: Mapping[str, str]) -> str:
 def _describe(machine: Mapping[str, str]) -> str:
     version, python = (machine.get(key, "unknown") for key in ("version", "python"))
     others = f", {machine['others']}" if "others" in machine else ""
-    return f"CQS {version}, Python {python}{others}, on {describe_processor(machine)}"
+    windows = f", in {machine['windows']}" if "windows" in machine else ""
+    return f"CQS {version}, Python {python}{others}, on {describe_processor(machine)}{windows}"

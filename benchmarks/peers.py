@@ -125,6 +125,10 @@ def _goaws(port: int, folder: Path) -> list[str]:
     return [str(downloads.goaws_program()), "-config", str(folder / "goaws.yaml"), "Local"]
 
 
+def _bare(port: int, _: Path) -> list[str]:
+    return [sys.executable, "-m", "benchmarks.bare", str(port)]
+
+
 def _moto(port: int, _: Path) -> list[str]:
     return [str(downloads.moto_python()), "-m", "moto.server", "-H", "127.0.0.1", "-p", str(port)]
 
@@ -167,6 +171,7 @@ PEERS = {
             is_exposed=True,
             load_flags=("-setup-clients=1",),  # it dies of queues that are created at once
         ),
+        Peer("bare", "a bare server, in memory", __version__, _bare, has_fifo=False),
         Peer("moto", "moto server, in memory", downloads.MOTO_VERSION, _moto, is_slow=True, is_chatty=True),
     )
 }

@@ -7,6 +7,7 @@ The difference between two readings is the cost of the window between them. The 
 once their parent has waited for them.
 """
 
+import time
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
@@ -36,6 +37,22 @@ def usage(roots: Iterable[int]) -> Usage:
             processes += 1
             resident_mb += _read_proportional_bytes(process) / _MB
     return Usage(cpu_s, resident_mb, processes)
+
+
+def read_cpu_s(pid: int) -> float:
+    """Returns the CPU time of all its threads, from the clock that clock_getcpuclockid(3) names on Linux; /proc counts
+    only hundredths of a second. Raises OSError if the process is gone."""
+    return time.clock_gettime(~pid << 3 | 2)
+
+
+def add_up_cpu_s(roots: Iterable[int]) -> float:
+    """Returns the CPU time of `usage`, more exactly, and without the long wait for the memory of a JVM."""
+    cpu_s = 0.0
+    for process in {one for root in roots for one in _list_tree(root)}:
+        with suppress(psutil.Error, OSError):
+            times = process.cpu_times()
+            cpu_s += read_cpu_s(process.pid) + times.children_user + times.children_system
+    return cpu_s
 
 
 @dataclass(frozen=True, slots=True)

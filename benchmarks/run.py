@@ -15,7 +15,7 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from benchmarks import downloads, network, results
+from benchmarks import downloads, network, results, table
 from benchmarks.fleet import Fleet, is_for, say
 from benchmarks.generator import LoadFailed, drive
 from benchmarks.peers import PEERS
@@ -68,10 +68,11 @@ def main(given: Sequence[str] | None = None) -> None:
     if options.quick:
         options.repetitions, options.jvm_warm = 1, min(options.jvm_warm, 10.0)
     scenarios = chosen(options)
+    windows = {"windows": table.describe_rounds(options.repetitions, options.window)} if options.window else {}
     run = Run(
         command=shlex.join(["python", "-m", "benchmarks", *(given if given is not None else sys.argv[1:])]),
         started=results.now(),
-        machine=results.machine() | _name_others(options.servers),
+        machine=results.machine() | _name_others(options.servers) | windows,
         servers={name: f"{PEERS[name].title} ({PEERS[name].version})" for name in options.servers},
         scenarios={scenario.name: scenario.title for scenario in scenarios},
     )

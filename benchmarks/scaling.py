@@ -24,7 +24,7 @@ from benchmarks.fleet import say
 from benchmarks.generator import LoadFailed, run_load
 from benchmarks.results import Load
 from benchmarks.running import free_port, stop_on_signals
-from benchmarks.throttle import read_cpu_s, throttled
+from benchmarks.throttle import throttled
 from cqs.store.cassandra import Options, schema
 from deploy.cluster.api_node import ApiNode
 from deploy.cluster.redis_process import RedisProcess
@@ -77,7 +77,7 @@ def measure(deployment: Deployment, load: str, share: float, seconds: float) -> 
             limit.enter_context(throttled(pids["API"], share))
         else:
             limit.close()
-        return {part: sum(map(read_cpu_s, own)) for part, own in pids.items()} | {"machine": proc.machine_cpu_s()}
+        return {part: sum(map(proc.read_cpu_s, own)) for part, own in pids.items()} | {"machine": proc.machine_cpu_s()}
 
     with limit:
         result, start, end = run_load(command, pass_edge)

@@ -7,8 +7,8 @@ the JSON protocol and with the headers of boto3. Every other shape changes one t
 are so high that only their bookkeeping is measured. Empty receives count as calls.
 
 The server is one process tree on SQLite or in memory, or a cluster's node, whose Redis and Cassandra have columns of
-their own. Figures are medians of the rounds. A run fails if a call fails, an answer is wrong, or a message is lost or
-delivered twice.
+their own. The control is a bare server under the headline's load. Figures are medians of the rounds. A run fails if a
+call fails, an answer is wrong, or a message is lost or delivered twice.
 
 Needs go; the cluster also java, mvn and redis-server.
 """
@@ -32,7 +32,7 @@ from urllib.request import urlopen
 
 from benchmarks import downloads, resources, table
 from benchmarks.cluster import WARM_UP_S
-from benchmarks.cluster_cost import Deployment, deploy
+from benchmarks.cluster_cost import CONTROL, Deployment, deploy, deploy_control
 from benchmarks.fleet import say
 from benchmarks.generator import LoadFailed, run_load
 from benchmarks.pair import peer_of
@@ -128,10 +128,10 @@ def measure(deployment: Deployment, shape: Shape, seconds: float) -> Figures:
 def summarize(name: str, own: dict[str, list[Figures]], other: dict[str, list[Figures]] | None = None) -> table.Row:
     """Returns a shape's medians. The arguments have the rounds of each shape, of this tree and of the other."""
     rounds = own[name]
-    cost = next(iter(rounds[0]))
 
     def divide(dividends: Sequence[Figures], divisors: Sequence[Figures]) -> float:
-        return round(median(a[cost] / b[cost] for a, b in zip(dividends, divisors, strict=True)), 2)
+        pairs = zip(dividends, divisors, strict=True)
+        return round(median(next(iter(a.values())) / next(iter(b.values())) for a, b in pairs), 2)
 
     row: table.Row = {"shape": name, "÷ headline": divide(rounds, own[HEADLINE])}
     if other:
@@ -168,15 +168,17 @@ def run(options: argparse.Namespace, stack: ExitStack) -> list[table.Row]:
         for is_signed in {shape.is_signed for shape in shapes.values()}:
             flags = ["--in-memory"] * options.in_memory + signed * is_signed
             servers[tree, is_signed] = stack.enter_context(_serve(ring, f"shapes_{tree}_{is_signed:d}", source, flags))
+    control = stack.enter_context(deploy_control())
     for tree in trees:
         measure(servers[tree, False], SHAPES[HEADLINE], options.warm_up or (WARM_UP_S if ring else options.seconds))
     found: dict[str, dict[str, list[Figures]]] = {tree: defaultdict(list) for tree in trees}
     for number in range(options.rounds):
+        found[_OWN][CONTROL].append(measure(control, SHAPES[HEADLINE], options.seconds))
         for name, shape in shapes.items():
             for tree in reversed(trees) if number % 2 else trees:
                 say(f"round {number + 1}: {name}" + f", {tree}" * bool(options.against))
                 found[tree][name].append(measure(servers[tree, shape.is_signed], shape, options.seconds))
-    return [summarize(name, *found.values()) for name in shapes]
+    return [summarize(name, *found.values()) for name in shapes] + [summarize(CONTROL, found[_OWN])]
 
 
 def main() -> None:
@@ -199,7 +201,7 @@ def main() -> None:
             rows = run(options, stack)
     except (LoadFailed, downloads.NotAvailable) as error:
         sys.exit(f"The run failed: {error}")
-    table.save(parser, rows)
+    table.save(parser, rows, windows=table.describe_rounds(options.rounds, options.seconds))
 
 
 if __name__ == "__main__":

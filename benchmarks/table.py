@@ -3,11 +3,14 @@
 import argparse
 import os
 import sys
+from collections.abc import Mapping, Sequence
 from pathlib import Path
+from statistics import median
 
 import msgspec
 
 from benchmarks import results
+from cqs.util.plural import counted
 
 Row = dict[str, str | int | float]
 """Figures by their column's title."""
@@ -33,11 +36,24 @@ def build_parser(name: str, description: str | None) -> argparse.ArgumentParser:
     return parser
 
 
-def save(parser: argparse.ArgumentParser, rows: list[Row], others: str = "") -> None:
-    """Prints the rows, and writes them to the file of `--output`. `others` names the versions of other programs."""
+def take_medians(rounds: Sequence[Mapping[str, float]]) -> Row:
+    """Returns the median of each figure. Milliseconds keep a decimal place, and the others are whole numbers."""
+    medians = {title: median(one[title] for one in rounds) for title in rounds[0]}
+    return {title: round(one, 1) if title.endswith("ms") else round(one) for title, one in medians.items()}
+
+
+def describe_rounds(rounds: int, seconds: float) -> str:
+    return f"{counted(rounds, 'round')} of {seconds:g} s"
+
+
+def save(parser: argparse.ArgumentParser, rows: list[Row], others: str = "", windows: str = "") -> None:
+    """Prints the rows, and writes them to the file of `--output`. `others` names the versions of other programs, and
+    `windows` says for how long each figure was measured."""
     for row in rows:
         print("; ".join(f"{title}: {value}" for title, value in row.items()))
-    machine = parser.get_default("machine") | ({"others": others} if others else {})
+    machine = parser.get_default("machine") | {
+        key: text for key, text in {"others": others, "windows": windows}.items() if text
+    }
     table = Table(" ".join([parser.prog, *sys.argv[1:]]), machine, round(os.getloadavg()[0], 1), rows)
     parser.parse_args().output.write_bytes(msgspec.json.format(msgspec.json.encode(table), indent=1) + b"\n")
 

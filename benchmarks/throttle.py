@@ -13,7 +13,7 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager, suppre
 from dataclasses import dataclass
 from functools import partial
 
-from benchmarks.proc import walk_descendants
+from benchmarks.proc import read_cpu_s, walk_descendants
 
 SLICE_S = 0.01
 """A stopped process continues when it has earned this much CPU time. It can save up twice as much."""
@@ -31,12 +31,6 @@ class Allowance:
     def charge(self, elapsed_s: float, used_s: float) -> None:
         self.left_s = min(self.left_s + self.share * elapsed_s - used_s, 2 * SLICE_S)
         self.may_run = self.left_s >= (0 if self.may_run else SLICE_S)
-
-
-def read_cpu_s(pid: int) -> float:
-    """Returns the CPU time of all its threads, from the clock that clock_getcpuclockid(3) names on Linux; /proc counts
-    only hundredths of a second. Raises OSError if the process is gone."""
-    return time.clock_gettime(~pid << 3 | 2)
 
 
 class ProcessTree:

@@ -65,7 +65,9 @@ def main() -> None:
     with Deployments(options.warm_up) as deployments:
         contestants = {name: start(deployments) for name, start in CONTESTANTS.items() if name in options.servers}
         rows = summarize(run_rounds(contestants, options.rounds, options.seconds))
-    table.save(parser, rows, ", ".join(deployments.versions))
+    table.save(
+        parser, rows, ", ".join(deployments.versions), windows=table.describe_rounds(options.rounds, options.seconds)
+    )
     print(f"\n{markdown.format_rows(rows)}")
 
 

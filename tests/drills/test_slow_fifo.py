@@ -11,8 +11,9 @@ from collections.abc import Iterator, Sequence
 import pytest
 import uvloop
 
+from benchmarks.proc import read_cpu_s
 from benchmarks.scheduled_load import ScheduledLoad, Workload
-from benchmarks.throttle import read_cpu_s, throttled, throttled_tree
+from benchmarks.throttle import throttled, throttled_tree
 from deploy.cluster.cluster import Cluster, Share
 from tests.drills.delivery import (
     MEASURE_S,

@@ -11,7 +11,8 @@ from urllib.request import urlopen
 import pytest
 
 from benchmarks import scaling
-from benchmarks.throttle import SLICE_S, Allowance, ProcessTree, read_cpu_s, throttled_tree
+from benchmarks.proc import read_cpu_s
+from benchmarks.throttle import SLICE_S, Allowance, ProcessTree, throttled_tree
 from deploy.cluster.ring import Ring
 
 
