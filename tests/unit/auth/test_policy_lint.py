@@ -2,7 +2,7 @@
 
 import pytest
 
-from cqs.auth.policy.identity import _has_newer_conditions, compose
+from cqs.auth.policy.identity import _is_stored_pruned, compose
 from cqs.auth.policy.lint import check_resource_policy, check_user_policy
 from cqs.auth.restrictions import is_allowed
 from cqs.errors import IdentityError
@@ -36,7 +36,7 @@ def test_other_services_have_no_effect_and_need_no_newer_server(other):
     policy = compose([write(other, allow(SEND, ARN))], {})
 
     assert may(policy) and not may(policy, "PurgeQueue") and not may(policy, arn=ARN + "2")
-    assert not _has_newer_conditions(policy) and compose([policy], {}) == policy
+    assert not _is_stored_pruned(policy) and compose([policy], {}) == policy
     assert not may(compose([write(other)], {}))
 
 
@@ -62,7 +62,7 @@ def test_the_accounts_of_caller_and_resource_are_compared(operator, is_own):
     policy = compose([write(allow(SEND, Condition={operator: {"aws:ResourceAccount": "${aws:PrincipalAccount}"}}))], {})
 
     assert (may(policy), may(policy, arn=ARN.replace(OURS, THEIRS))) == (is_own, not is_own)
-    assert _has_newer_conditions(policy)
+    assert _is_stored_pruned(policy)
 
 
 @pytest.mark.parametrize(
