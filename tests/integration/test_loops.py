@@ -24,6 +24,7 @@ from cqs.util.clock import SystemClock
 from cqs.util.loops import DONE, Loop, Sleep
 from tests.check_loops import list_server_sources
 from tests.support.cassandra_server import options_of, to_flags
+from tests.support.issuer import Issuer
 from tests.support.needs import needs
 from tests.support.postgres_server import run_postgres
 from tests.support.receiver import Receiver
@@ -233,8 +234,9 @@ async def test_each_loop_of_a_pair(monkeypatch, tmp_path, postgres):
         "tls_key": str(tmp_path / "tls.pem"),
     }
     async with Servers(monkeypatch, tmp_path) as servers:
+        issuer = servers.enter_context(Issuer())
         for name in "ab":
-            await servers.start(name, **settings)
+            await servers.start(name, oidc_issuers=[issuer.url], **settings)
 
         await servers.try_each("pair")
 
