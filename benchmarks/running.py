@@ -94,7 +94,7 @@ def _is_ready(peer: Peer, port: int) -> bool:
         else:
             headers = {"Content-Type": "application/x-www-form-urlencoded"}
             connection.request("POST", "/", b"Action=ListQueues&Version=2012-11-05", headers)
-        return connection.getresponse().status == (400 if peer.is_checked else 200)
+        return connection.getresponse().status in ((400, 403) if peer.is_checked else (200,))
     except OSError, http.client.HTTPException:
         return False
     finally:
