@@ -4,7 +4,7 @@ import textwrap
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 
-from benchmarks import results
+from benchmarks import results, table
 from benchmarks.table import Row
 
 
@@ -13,6 +13,11 @@ def format_rows(rows: Sequence[Row], rule: str = "--:") -> str:
     texts = ([cell if isinstance(cell, str) else f"{cell:,}" for cell in row.values()] for row in rows)
     head = list(rows[0])
     return "\n".join(f"|{'|'.join(line)}|" for line in (head, ["---", *[rule] * (len(head) - 1)], *texts))
+
+
+def format_run(rows: Sequence[Row], name: str, folder: Path) -> str:
+    """Returns a table, and the line that cites the stored run which it shows."""
+    return f"{format_rows(rows)}\n\n{cite([table.locate(name, folder)])}"
 
 
 def format_list(items: Iterable[str]) -> str:

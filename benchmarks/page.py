@@ -3,25 +3,15 @@
 from collections.abc import Sequence
 from pathlib import Path
 
-from benchmarks import (
-    chart,
-    comparison,
-    downloads,
-    excerpts,
-    latency_section,
-    offered_section,
-    papers_section,
-    results,
-    table,
-)
+from benchmarks import chart, cluster_section, comparison, downloads, excerpts, papers_section, results, shapes, table
+from benchmarks.cluster_cost import CONTROL
 from benchmarks.figures import DEFAULT_AGAINST
-from benchmarks.markdown import cite, format_rows
+from benchmarks.markdown import cite, format_rows, format_run
 from benchmarks.results import Run
 
 PAGE = downloads.ROOT / "docs/design/benchmarks.md"
 CHART = downloads.ROOT / "docs/images/core.svg"
 OFFERED_CHART = downloads.ROOT / "docs/images/offered.svg"
-LATENCY_CHART = downloads.ROOT / "docs/images/latency.svg"
 
 _TEXT = """\
 # Benchmarks
@@ -30,118 +20,111 @@ _TEXT = """\
 
 This page has the measured speed and cost of each [set-up](../guides/setups.md) of CQS.
 
-In each run, the servers, their replicas and the clients share one machine. The line below a table names the run, the
-versions and the processor. Compare figures only within one run.
+The servers and the clients of a run share one machine, and the speed of a virtual machine can vary fourfold. A run
+therefore has a control, which takes turns with CQS. It is either another queue server, or a bare server in Python that
+writes nothing to disk and checks nothing. Compare a figure with its control, and not with a figure of another run.
 
-When a run compares servers, they take turns in several rounds. A figure is the median of the rounds. A ratio is
-computed for each round, and the table shows the median, which can differ from the ratio of the two figures. Read a
-ratio from 0.8 to 1.25 as a tie. A column in µs gives the CPU time for one message, in microseconds. "p99" is the 99th
-percentile of the latency.
+A figure is the median of the rounds. A ratio is the median of the rounds' ratios, and one from 0.8 to 1.25 is a tie. A
+column in µs gives CPU time in microseconds, and "p99" is the 99th percentile. Messages have 1 KiB, unless the text says
+otherwise. The line below a table names the run, the versions, the processor and the length of the rounds.
 
 ## One server
 
-This run compares one CQS server with ElasticMQ and goaws, two other servers with the API of SQS. The figures are
-messages a second, unless a row says otherwise. The number in brackets is the ratio to ElasticMQ, in **bold where a
-server did worse than ElasticMQ**.
+This run compares one server with ElasticMQ and goaws, two other servers with the API of SQS. The figures are messages a
+second, unless a row says otherwise. The number in brackets is the ratio to ElasticMQ with the same kind of storage, in
+**bold where a server did worse**.
 
 {comparisons}
 
 ![Throughput and send latency of CQS, ElasticMQ and goaws](../images/core.svg)
 
-Unless a row says otherwise, each message is 1 KiB long, and is sent, received and deleted without batching. On disk,
-CQS syncs every send and delete before it responds. ElasticMQ's JVM is first warmed up with the same loads. goaws is
-left out of the FIFO load. The run is isolated in a network namespace, because goaws listens on all addresses.
+On disk, CQS syncs every send and delete before it responds. ElasticMQ writes to an H2 database, and responds without a
+sync. Its JVM is first warmed up with the same loads. goaws is left out of the FIFO load.
 
-## Replicated queues
+### Shapes of traffic
 
-This run compares servers that sync every message to disk. There are 10 queues, each with two senders and two receivers.
+In the headline load, 40 clients on ten queues each send, receive and delete one message at a time, in the JSON
+protocol. Every other shape changes one thing. The table gives the CPU time that a call costs one server on disk. The
+limits of the flow controls are so high that only their bookkeeping is measured.
 
-- `pair` is a [pair](../guides/pair.md) of CQS servers on PostgreSQL with a synchronous replica. Clients call the active
-  server directly.
-- `sqlite` is one CQS server without a replica.
+{shapes}
+
+## A pair
+
+This run compares a [pair](../guides/pair.md) with other replicated queues that sync every message to disk. There are
+ten queues, each with two senders and two receivers. The µs are for one message, and the "store" is PostgreSQL with its
+replica, or RabbitMQ.
+
+- `pair` uses PostgreSQL with a synchronous replica. Clients call the active server directly.
 - `pgmq` is a queue inside the same PostgreSQL, with one commit for each call.
-- `rabbitmq` has quorum queues on three nodes. A receiver acknowledges each message, and has a prefetch of one message.
-  In `rabbitmq-prefetch`, the prefetch is 100 messages.
-
-The column "range" has the slowest and the fastest round, in messages a second. "pair ÷ this" is the pair's rate divided
-by the row's rate. The "store" is PostgreSQL with its replica, or RabbitMQ.
+- `rabbitmq` has quorum queues on three nodes, and a prefetch of one message. `rabbitmq-prefetch` has one of 100.
 
 {replicated}
 
-A message counts when it has been deleted. The clients of pgmq and RabbitMQ never ask an empty queue for messages, and
-they pause when ten messages wait in a queue. The clients of CQS never pause. Every sender waits until its message is
-confirmed. RabbitMQ's senders can also go on without waiting, which is probably faster and was not measured.
+The clients of pgmq and RabbitMQ never ask an empty queue for messages, and they pause when ten messages wait in a
+queue. Every sender waits until its message is confirmed. RabbitMQ's senders can also go on without waiting, which is
+probably faster and was not measured.
 
 ## Cluster
 
-In these runs, the cluster has one API node, one Redis server and one Cassandra node. In the first run, clients send,
-receive and delete without a pause, under four loads:
+In these runs, the cluster has one Cassandra node, so it stores one copy of each message. The control is the bare
+server, and the µs are for one message.
 
-- `thin` has 40 clients on ten queues.
-- `busy` has 128 clients on one queue.
-- `batched` has 32 clients on one queue, which use batches of ten messages.
-- `FIFO` has 40 clients on one FIFO queue.
+### The cost at several rates
+
+Single messages are sent to ten queues on a fixed schedule, through two API nodes with two Redis servers. Forty
+consumers long-poll, and receive and delete up to ten messages at once. The latency is that of a send. It rises steeply
+once the servers and the clients use up the machine's cores. More calls then share a request to Redis or Cassandra, so a
+message costs less. The cluster's guide uses these figures to [size a cluster](../guides/cluster.md#size).
+
+{rates}
+
+### Clients that never pause
+
+Here each client of one API node sends, receives and deletes in turn. `thin` has 40 clients on ten queues, and `busy`
+has 128 clients on one queue. `batched` has 32 clients on one queue, with batches of ten messages. `FIFO` has 40 clients
+on one FIFO queue.
 
 {cluster_cost}
 
-The second run finds the highest rate at which the backlog does not grow. Single messages are sent to ten queues on a
-fixed schedule, and 40 consumers receive and delete up to ten messages at once. The search counts a rate as too high if
-less than 97 % of the offered messages are delivered in one trial of a few seconds, so a short stall lowers the result.
-The rate can vary by a quarter between runs on one machine, and by a factor of two or more between virtual machines with
-the same kind of processor. The cluster's guide uses these figures to [size a cluster](../guides/cluster.md#size).
+### The highest rate, and overload
 
-{sustained_rate}
+This run raises the scheduled sends to one API node in steps, until they are far more than the cluster can carry. The
+clients skip a send while 1,000 sends are unanswered. The run is made with healthy servers, with a Cassandra that gets
+only a tenth of a core, and without Redis. The control shows how much the clients can receive at all while they send at
+the rate of the last step.
 
-The third run overloads the cluster. It measures the highest rate again, and then raises the offered load in steps, up
-to four times that rate. The clients skip a scheduled send while 1,000 sends are unanswered. The run is made three
-times: with healthy servers, with a Cassandra that gets only a tenth of a core, and without Redis. For each version of
-CQS, the table has the highest rate of deliveries, and the rate in the last step, where the load is heaviest.
+{overload}
 
 ![Delivered against offered messages a second](../images/offered.svg)
 
-{offered_rate}
+### The load of the CQS paper
 
-### An ordinary load
+CQS has its name from [a paper](architecture.md#papers), whose experiment this run repeats on two API nodes. Each of ten
+queues has two senders and two receivers, which do not long-poll. A message of 1 kB is deleted 45 ms after it is
+received. The "goal" is the number of messages a second that all senders together try to send. As in the paper, a
+latency is that of any call, unless its column names the send.
 
-This run has the senders and consumers of the second run, at lower rates, on two API nodes and two Redis servers. At a
-low rate, few calls can share a request to Redis or Cassandra, so each message costs much more CPU time. The latency of
-a send rises where the servers and the clients together use up the two cores. If the table has two commits of one
-version, the newer is labelled "today".
+The paper's figures are in brackets. Its authors had eight Cassandra nodes and a network, so the table does not show
+which program is faster. At the higher goals, our rate can differ by more than half between rounds.
 
-![The latency of a send against the offered rate](../images/latency.svg)
+{paper}
 
-{send_latency}
+## The other papers
 
-## The papers
-
-CQS builds on [five papers](architecture.md#papers), and has its name from one of them. Their authors had many machines
-with a network between them, and we have one machine. The list therefore does not show which program is faster.
+These runs repeat experiments of the [other papers](architecture.md#papers) that CQS builds on. They have no other
+server as a control, so their rates and times hold only for their machine.
 
 {claims}
 
-The next table repeats the experiment of the CQS paper on two API nodes, with the paper's figures in brackets. There are
-ten queues, and "goal a queue" is the number of messages a second that each queue's senders try to send. "empty %" is
-the share of receives that got no message. The last four columns give the duration of a call.
-
-{cqs_table}
-
-The next table repeats the EQS paper's test, in which a topic copies messages of 5 kB to twenty queues. `cqs` is one
-server, and `cqs-redis-cassandra` is a cluster. A raw delivery has only the message's body, and an envelope wraps the
-body in the JSON of SNS.
-
-{topics}
-
 ## Endurance
 
-This run looks for lost and duplicated messages while the servers of a cluster are [killed](testing.md#the-audit) in
-turn. Clients send, receive and delete messages of 64 bytes in batches of ten, as fast as they can. The API nodes have
-default settings, except that they write a full journal of events, in files of 30 seconds each.
-
-The rows "lost" and "duplicates" are counted by the clients. Spark [audits](../guides/audit.md) the journal, and its
-verdict is "proven" if the journal accounts for every acknowledged message and no guarantee was broken. Spark can count
-more duplicates than the clients, because it also counts a delivery whose answer was cut off by a kill.
-
 {endurance}
+
+The clients of this run send, receive and delete messages of 64 bytes in batches of ten, as fast as they can. The CQS
+paper reports one lost message and two duplicates in two million messages.
+
+{endurance_source}
 
 ## The journal
 
@@ -171,8 +154,7 @@ def write(
     page.write_text(render(files, against, folder))
     if page.resolve() == PAGE.resolve():
         CHART.write_text(render_chart())
-        OFFERED_CHART.write_text(offered_section.render_chart(folder))
-        LATENCY_CHART.write_text(latency_section.render_chart(folder))
+        OFFERED_CHART.write_text(cluster_section.render_overload_chart(folder))
         for other in excerpts.PAGES:
             other.write_text(excerpts.render(other, folder))
 
@@ -188,22 +170,35 @@ def render(files: Sequence[Path] = (), against: str = DEFAULT_AGAINST, folder: P
     compared = [_compare(path, run, against) for path, run in runs.items() if run.samples]
 
     def show(name: str, *columns: str) -> str:
-        rows = [{title: row[title] for title in columns} for row in table.load(name, folder).rows]
-        return f"{format_rows(rows)}\n\n{cite([table.locate(name, folder)])}"
+        """Leaves out a row for one server, whose rate the page takes from `core`."""
+        rows = [row for row in table.load(name, folder).rows if row.get("server") != "sqlite"]
+        return format_run([{title: row[title] for title in columns} for row in rows], name, folder)
 
     return _TEXT.format(
         comparisons="\n\n".join(compared),
+        shapes=_render_shapes(folder),
         replicated=show("replicated", "server", "messages/s", "range", "pair ÷ this", "CQS µs", "store µs"),
-        cluster_cost=show("cluster-cost", "load", "messages/s", "node µs", "Redis µs", "Cassandra µs"),
-        sustained_rate=show("sustained-rate", "load", "messages/s", "node µs", "Redis µs", "Cassandra µs"),
-        offered_rate=offered_section.render_table(folder),
-        send_latency=latency_section.render_table(folder),
-        topics=show("topics", "server", "delivery", "publishes/min", "deliveries/min", "CPU µs/delivery"),
+        rates=cluster_section.render_rates(folder),
+        cluster_cost=show(
+            "cluster-cost", "load", "messages/s", *cluster_section.PARTS, "control's messages/s", "÷ control"
+        ),
+        overload=format_run(cluster_section.list_overload_rows(folder), "offered-rate", folder),
+        paper=cluster_section.render_paper(folder),
         claims=papers_section.render_claims(folder),
-        endurance=papers_section.render_endurance(folder),
-        cqs_table=papers_section.render_cqs_table(folder),
+        endurance=papers_section.word_endurance(folder),
+        endurance_source=cite([table.locate("endurance", folder)]),
         journal=papers_section.render_journal(folder),
     )
+
+
+def _render_shapes(folder: Path) -> str:
+    titles = {name: shape.title for name, shape in shapes.SHAPES.items()}
+    titles |= {shapes.HEADLINE: "the headline load", CONTROL: "the control: the headline load on the bare server"}
+    rows: list[table.Row] = [
+        {"shape": titles[str(row["shape"])], "µs": row["server µs"], "÷ headline": f"{row['÷ headline']:.2f}"}
+        for row in table.load("shapes", folder).rows
+    ]
+    return format_run(rows, "shapes", folder)
 
 
 def _compare(path: Path, run: Run, against: str) -> str:

@@ -1,4 +1,4 @@
-"""Words the stored results that answer the five papers, and the journal's cost, for `benchmarks.page`."""
+"""Words the stored results that answer the papers, the endurance test and the journal's cost, for `benchmarks.page`."""
 
 import json
 from collections.abc import Callable
@@ -6,58 +6,8 @@ from pathlib import Path
 from statistics import geometric_mean
 
 from benchmarks import table
-from benchmarks.markdown import cite, format_list, format_rows
+from benchmarks.markdown import cite, format_list, format_run, wrap
 from benchmarks.table import Row
-from spark_jobs.workload import CQS_PAPER
-
-_PAPER_PEAK = max(row.sent_per_s for row in CQS_PAPER.values())
-_ACTIONS = ("send", "receive", "delete")
-_ONE_NODE: Row = {"Cassandra nodes": 1}
-_ENDURANCE = {
-    "Cassandra nodes": "Cassandra nodes",
-    "acknowledged": "messages",
-    "messages/s": "messages a second",
-    "node kills": "kills of API nodes",
-    "Redis kills": "kills of Redis",
-    "Cassandra kills": "kills of Cassandra",
-    "failed calls": "calls that failed three times",
-    "lost": "lost",
-    "duplicates": "duplicates",
-    "verdict": "Spark's verdict",
-    "duplicates, audit": "duplicates by Spark's count",
-    "audit s": "seconds for the audit",
-}
-"""The titles of the figures that the page shows."""
-
-
-def _word_peak(rows: list[Row]) -> str:
-    """Returns the highest rate of the run `paper` for each size of the ring."""
-
-    def find_peak(nodes: int) -> float:
-        own = _select(rows, {"Cassandra nodes": nodes})
-        return max(float(str(row["sent/s"]).split()[0].replace(",", "")) for row in own)
-
-    return (
-        f"Our cluster sends {find_peak(1):,.0f} messages a second with one Cassandra node. It sends "
-        f"{find_peak(3):,.0f} messages a second with three nodes, which share the same cores and each store "
-        f"every message."
-    )
-
-
-def _word_latency(rows: list[Row]) -> str:
-    lightest = _select(rows, _ONE_NODE)[0]
-    send, receive, delete = (float(str(lightest[f"{action}, median ms"]).replace(",", "")) for action in _ACTIONS)
-    return (
-        f"At {str(lightest['sent/s']).split()[0]} messages a second, our median send takes {send:.0f} ms, a receive "
-        f"{receive:.0f} ms and a delete {delete:.0f} ms."
-    )
-
-
-def _word_losses(rows: list[Row]) -> str:
-    (row,) = rows
-    return (
-        f"Of {row['acknowledged']:,} messages, our cluster lost {row['lost']:,} and duplicated {row['duplicates']:,}."
-    )
 
 
 def _word_scaling(rows: list[Row]) -> str:
@@ -89,10 +39,11 @@ def _word_ramp(rows: list[Row]) -> str:
 
 
 def _word_deliveries(rows: list[Row]) -> str:
-    rates = {row["server"]: round(int(row["deliveries/min"]), -4) for row in _select(rows, {"delivery": "raw"})}
+    rates = {(row["server"], row["delivery"]): round(int(row["deliveries/min"]), -4) for row in rows}
     return (
-        f"With a disk, one of our servers makes {rates['cqs']:,} deliveries a minute, and our cluster makes "
-        f"{rates['cqs-redis-cassandra']:,}, both without SNS's JSON envelope."
+        f"From a topic to twenty queues, with messages of 5 kB on disk, one server makes {rates['cqs', 'raw']:,} raw "
+        f"deliveries a minute, or {rates['cqs', 'envelope']:,} in the JSON envelope of SNS. A cluster makes "
+        f"{rates['cqs-redis-cassandra', 'raw']:,} or {rates['cqs-redis-cassandra', 'envelope']:,}."
     )
 
 
@@ -103,9 +54,6 @@ def _word_pushes(rows: list[Row]) -> str:
 
 
 _CLAIMS: list[tuple[str, str, str, Callable[[list[Row]], str]]] = [
-    ("CQS", f"reports {_PAPER_PEAK} messages a second with eight Cassandra nodes", "paper", _word_peak),
-    ("CQS", "sets a goal of 10 ms for a send, a receive or a delete", "paper", _word_latency),
-    ("CQS", "reports one lost message and two duplicates in two million messages", "endurance", _word_losses),
     ("BDQS", "reports linear scaling up to 70 nodes", "scaling", _word_scaling),
     (
         "QuiCK",
@@ -132,19 +80,17 @@ def render_claims(folder: Path) -> str:
     return f"{format_list(items)}\n\n{cite(paths.values())}"
 
 
-def render_cqs_table(folder: Path) -> str:
-    """Returns the table of the CQS paper for each size of the ring."""
-    shown = ("Cassandra nodes", "goal a queue", "sent/s", "empty %", "avg ms", "median ms", "p95 ms", "max ms")
-    rows = [{title: row[title] for title in shown} for row in table.load("paper", folder).rows]
-    return f"{format_rows(rows)}\n\n{cite([table.locate('paper', folder)])}"
-
-
-def render_endurance(folder: Path) -> str:
-    """Returns the table of the long run with kills."""
+def word_endurance(folder: Path) -> str:
+    """Returns a paragraph on the long run with kills."""
     (run,) = table.load("endurance", folder).rows
-    run["messages/s"] = round(int(run["acknowledged"]) // int(run["load s"]), -1)
-    rows: list[Row] = [{"figure": title, "result": run[key]} for key, title in _ENDURANCE.items()]
-    return f"{format_rows(rows)}\n\n{cite([table.locate('endurance', folder)])}"
+    kills = sum(int(run[f"{kind} kills"]) for kind in ("node", "Redis", "Cassandra"))
+    return wrap(
+        f"In an endurance test, a cluster with {run['Cassandra nodes']} Cassandra nodes, default settings and a "
+        f"journal carried {run['acknowledged']:,} messages. Meanwhile its API nodes, Redis servers and Cassandra nodes "
+        f"were killed {kills} times in all. The clients counted **{run['lost']:,} lost messages and "
+        f'{run["duplicates"]:,} duplicates**. The verdict of the Spark audit was "{run["verdict"]}". ("Proven" means '
+        f"that the journal accounts for every acknowledged message, and that no guarantee was broken.)"
+    )
 
 
 def render_journal(folder: Path) -> str:
@@ -156,7 +102,7 @@ def render_journal(folder: Path) -> str:
         cpu = rounds[f"{shape}, CPU us/call"]
         ratio = geometric_mean(full / off for off, full in zip(cpu["off"], cpu["full"], strict=True) if off and full)
         rows.append({"load": title, "added CPU time for a call": f"{100 * (ratio - 1):+.0f} %"})
-    return f"{format_rows(rows)}\n\n{cite([path])}"
+    return format_run(rows, "journal-sqlite", folder)
 
 
 def _select(rows: list[Row], wanted: Row) -> list[Row]:

@@ -19,18 +19,17 @@ from benchmarks import downloads, page, results
 from benchmarks.fleet import say
 from benchmarks.running import stop, stop_on_signals
 
-LAST_RELEASE = "0a6593e3"
 PLAN: dict[str, tuple[str, ...]] = {
     "core": (
         *("benchmarks", "--only", "busy-queues", "long-polls", "fifo-queues", "mixed-64x10", "one-sender", "rate-500"),
-        *("--servers", "cqs-memory,cqs,elasticmq,goaws", "--window", "2", "--jvm-warm", "420"),
+        *("--servers", "cqs,elasticmq-h2,cqs-memory,elasticmq,goaws", "--window", "1.5", "--jvm-warm", "420"),
     ),
-    "replicated": ("benchmarks.replicated", "--servers", "pair", "sqlite", "pgmq", "rabbitmq", "rabbitmq-prefetch"),
-    "cluster-cost": ("benchmarks.cluster_cost", "--seconds", "4"),
-    "sustained-rate": ("benchmarks.sustained_rate", "--loads", "standard", "FIFO"),
-    "send-latency": ("benchmarks.send_latency", "--against", LAST_RELEASE),
-    "offered-rate": ("benchmarks.offered_rate", "--against", LAST_RELEASE),
-    "paper": ("benchmarks.paper",),
+    "shapes": ("benchmarks.shapes", "--seconds", "1"),
+    "replicated": ("benchmarks.replicated", "--servers", "pair", "pgmq", "rabbitmq", "rabbitmq-prefetch"),
+    "cluster-cost": ("benchmarks.cluster_cost", "--seconds", "2", "--warm-up", "100"),
+    "send-latency": ("benchmarks.send_latency", "--seconds", "3", "--warm-up", "140"),
+    "offered-rate": ("benchmarks.offered_rate", "--seconds", "3", "--warm-up", "100"),
+    "paper": ("benchmarks.paper", "--goals", "10", "50", "75", "100", "500", "--seconds", "3", "--warm-up", "270"),
     "scaling": ("benchmarks.scaling", "--loads", "32 queues"),
     "pools-pickup": (
         *("benchmarks.pools.pickup", "--loads", "Pareto"),
@@ -46,12 +45,12 @@ PLAN: dict[str, tuple[str, ...]] = {
 ON_PAGE = tuple(name for name in PLAN if name in results.PUBLISHED and name not in results.ENDURED)
 TRIALS = {
     "core": ("--repetitions", "1", "--window", "0.5", "--jvm-warm", "3"),
+    "shapes": ("--rounds", "1", "--seconds", "0.6"),
     "replicated": ("--rounds", "1", "--seconds", "1"),
     "cluster-cost": ("--rounds", "1", "--seconds", "2", "--warm-up", "8"),
-    "sustained-rate": ("--seconds", "1", "--warm-up", "8"),
     "send-latency": ("--rounds", "1", "--seconds", "1", "--warm-up", "8"),
     "offered-rate": ("--seconds", "1", "--warm-up", "8"),
-    "paper": ("--messages", "100", "--warm-up", "3"),
+    "paper": ("--rounds", "1", "--seconds", "1", "--warm-up", "3"),
     "scaling": ("--rounds", "1", "--seconds", "10"),
     "pools-pickup": ("--seconds", "3"),
     "shards-ramp": ("--step", "0.5"),
@@ -61,7 +60,7 @@ TRIALS = {
 }
 """Further arguments that make a run of the page too short to measure, but show whether it works."""
 LIMIT_S = 3_600
-"""A run of the page that takes longer hangs. The longest, `paper`, can take half an hour on two cores."""
+"""A run of the page that takes longer hangs."""
 _UNFINISHED = downloads.ROOT / "build" / "benchmarks"
 
 

@@ -15,7 +15,7 @@ FOLDER = Path(__file__).parent / "results"
 ENDURED = ("endurance",)
 """The long runs with kills."""
 PUBLISHED = (
-    *("core", "replicated", "cluster-cost", "sustained-rate", "send-latency", "offered-rate", "paper", "scaling"),
+    *("core", "shapes", "replicated", "cluster-cost", "send-latency", "offered-rate", "paper", "scaling"),
     *("pools-pickup", "shards-ramp", "topics", "zero-hop", "journal-sqlite", *ENDURED),
 )
 """The results that the manual shows, by their file's name."""

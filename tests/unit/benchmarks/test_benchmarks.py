@@ -92,6 +92,14 @@ def test_a_third_server_has_a_column() -> None:
     assert comparison.list_rows(measured)[0]["goaws, in memory"] == "300 (3.00)"
 
 
+def test_a_server_on_disk_is_compared_with_elasticmq_on_disk() -> None:
+    rates = {"cqs": 100, "cqs-memory": 600, "elasticmq": 200, "elasticmq-h2": 50}
+
+    (row,) = comparison.list_rows(run_of(*(sample(server, 0, rate) for server, rate in rates.items())))
+
+    assert list(row.values())[1:] == ["50", "100 (2.00)", "200", "600 (3.00)"]
+
+
 def test_cpu_is_counted_per_thousand_calls_and_for_idle_loads_per_second() -> None:
     cell = figures.cells([run_of(sample("cqs", 0, 100))])[0]
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from benchmarks import excerpts, latency_section, markdown, offered_section, page, papers_section, plan, results, table
+from benchmarks import cluster_section, excerpts, markdown, page, papers_section, plan, results, table
 from benchmarks.pools import pickup
 
 ADVICE = "run `python -m benchmarks.report`"
@@ -18,22 +18,33 @@ def test_page_is_current():
 
 def test_charts_are_current():
     assert page.CHART.read_text() == page.render_chart(), ADVICE
-    assert page.OFFERED_CHART.read_text() == offered_section.render_chart(), ADVICE
-    assert page.LATENCY_CHART.read_text() == latency_section.render_chart(), ADVICE
+    assert page.OFFERED_CHART.read_text() == cluster_section.render_overload_chart(), ADVICE
+
+
+def store(folder, name, rows):
+    (folder / f"{name}.json").write_text(json.dumps({"command": "", "machine": {}, "load_average": 0, "rows": rows}))
 
 
 def test_the_table_of_offered_rates_shows_a_collapse(tmp_path):
-    steps = {"new": (100, 200, 190), "old": (100, 150, 0)}
-    rows = [
-        {"state": "healthy", "version": version, "offered/s": 100 * 2**step, "delivered/s": rate}
-        for version, rates in steps.items()
-        for step, rate in enumerate(rates)
-    ]
-    stored = {"command": "", "machine": {}, "load_average": 0, "rows": rows}
-    (tmp_path / "offered-rate.json").write_text(json.dumps(stored))
+    steps = [("CQS", 100, 100), ("CQS", 200, 150), ("CQS", 400, 0), ("control", 400, 390)]
+    titles = ("server", "offered/s", "delivered/s")
+    store(tmp_path, "offered-rate", [{"state": "healthy", **dict(zip(titles, one, strict=True))} for one in steps])
 
-    assert "|healthy|200|190|150|0|" in offered_section.render_table(tmp_path)
-    assert offered_section.render_chart(tmp_path).count("<circle") == 6
+    assert [list(row.values()) for row in cluster_section.list_overload_rows(tmp_path)] == [["healthy", 150, 0, 390]]
+    assert cluster_section.render_overload_chart(tmp_path).count("<circle") == 3
+
+
+def test_a_cluster_is_sized_by_the_cost_at_each_rate_that_it_carried(tmp_path):
+    costs = {100: (100, 7_000), 1_000: (990, 1_400), 3_000: (2_000, 700)}
+    rows = [
+        {"queues": "standard", "server": server, "offered/s": rate, "delivered/s": delivered}
+        | dict.fromkeys(cluster_section.PARTS, cost - 1)
+        for rate, (delivered, cost) in costs.items()
+        for server in ("CQS", "control")
+    ]
+    store(tmp_path, "send-latency", rows)
+
+    assert "|\n|standard|100|1.0|1.0|3.0|\n|standard|1,000|2.0|2.0|6.0|\n\n" in excerpts.render_sizes(tmp_path)
 
 
 @pytest.mark.parametrize("path", excerpts.PAGES, ids=lambda path: path.name)
@@ -63,9 +74,7 @@ def test_the_page_cites_every_published_run_and_no_other(tmp_path):
     shutil.copytree(results.FOLDER, tmp_path, dirs_exist_ok=True)
     row = {"load": "Pareto", "queue": "pool", "workers": 16, "item p50 ms": 200.0, "item p99.9 ms": 9_000.0}
     rows = [row | {"most waiting": 1_234, "most in a zone": 56}]
-    (tmp_path / "pools-pickup.json").write_text(
-        json.dumps({"command": "", "machine": {}, "load_average": 0, "rows": rows})
-    )
+    store(tmp_path, "pools-pickup", rows)
     for path in tmp_path.glob("*.json"):
         path.write_text(json.dumps(json.loads(path.read_text()) | {"machine": {"version": f"<{path.stem}>"}}))
 
