@@ -100,6 +100,7 @@ def test_copies_are_kept_without_redis_and_beside_the_last_release(tmp_path, cas
             old.call("CreateQueue", QueueName="gone")
             with pytest.raises(Rejected, match="need a newer version of CQS"):
                 new.call("RedriveSubscription", SubscriptionArn=arn)
+            old.stop()  # A node that is killed counts as running until its heartbeat expires.
         with new:
             check_kept(new, new, expected)
 

@@ -39,10 +39,10 @@ def test_url_reflects_the_endpoint_that_the_client_used(sqs: Any, new_queue: New
     assert new_queue().startswith(f"{server.url}/{ACCOUNT}/")
 
 
-def test_client_of_another_host_name_gets_that_name(connect: Callable[..., Any], server: ServerProcess) -> None:
-    other = connect(endpoint=f"http://localhost:{server.port}")
-    url = other.create_queue(QueueName="by-other-name")["QueueUrl"]
-    assert url == f"http://localhost:{server.port}/{ACCOUNT}/by-other-name"
+def test_client_of_another_host_name_gets_that_name(connect, server, unique):
+    other, name = connect(endpoint=f"http://localhost:{server.port}"), unique("other")
+    url = other.create_queue(QueueName=name)["QueueUrl"]
+    assert url == f"http://localhost:{server.port}/{ACCOUNT}/{name}"
 
 
 def test_forwarded_headers_of_a_proxy_rule(server: ServerProcess) -> None:

@@ -106,7 +106,9 @@ def test_creating_again_takes_only_tags_that_the_queue_has(sqs: Any, unique: Nam
 @pytest.mark.parametrize("length", [1, 79, 80])
 def test_name_may_have_up_to_80_characters(sqs: Any, unique: Names, length: int) -> None:
     name = unique("")[-1:] if length == 1 else unique("").ljust(length, "x")
-    assert sqs.create_queue(QueueName=name)["QueueUrl"].endswith(f"/{name}")
+    url = sqs.create_queue(QueueName=name)["QueueUrl"]
+    sqs.delete_queue(QueueUrl=url)  # Another case may draw the same single character, with other tags.
+    assert url.endswith(f"/{name}")
 
 
 def test_names_differ_by_case(sqs: Any, unique: Names) -> None:
