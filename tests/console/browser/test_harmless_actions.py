@@ -37,7 +37,7 @@ def test_a_second_redrive_is_refused_and_a_letter_without_a_source_is_named(eye,
     page.get_by_role("link", name="See what is left").click()
     with page.expect_download() as download:
         page.get_by_role("link", name="downloaded as CSV").click()
-    assert '"items:\n- one"' in download.value.path().read_text()
+    assert "items:\n'- one" in download.value.path().read_text(), "a line must not begin like a formula"
     counts = sqs.get_queue_attributes(QueueUrl=url, AttributeNames=["All"])["Attributes"]
     assert counts["ApproximateNumberOfMessages"] == "30"
 

@@ -69,7 +69,7 @@ def test_a_person_signs_in_and_out_and_a_stranger_is_refused(federated, look, ax
 
     server.stop()
     server.start()
-    eye.expect(issuer, "ERR_CONNECTION")
+    eye.expect(issuer, "ERR_CONNECTION", "Failed to fetch")
     eye.open("/").locator(".who summary").click()
     page.get_by_role("button", name="Log out", exact=True).click()
     expect(page.get_by_role("link", name="Sign in with localhost")).to_be_visible()

@@ -59,7 +59,7 @@ def test_every_shape_runs(tmp_path):
     run("shapes", "--in-memory", "--seconds=0.6", "--rounds=1", f"--output={tmp_path}/shapes.json")
 
     rows = json.loads((tmp_path / "shapes.json").read_text())["rows"]
-    assert [row["shape"] for row in rows] == list(shapes.SHAPES)
+    assert [row["shape"] for row in rows] == [*shapes.SHAPES, shapes.CONTROL]
     assert all(row["server µs"] > 0 for row in rows)
 
 

@@ -137,7 +137,11 @@ def test_helm_and_cqs_accept_it(helm, case, tmp_path):
     variables, shown = show_config(render(helm, CASES[case]), tmp_path)
 
     assert linted.returncode == 0, linted.stdout
-    assert shown.returncode == 0, shown.stderr
+    if case == "service accounts":  # tests/kubernetes starts this one in a pod.
+        (complaint,) = shown.stderr.splitlines()
+        assert "kubernetes works only in a pod" in complaint
+    else:
+        assert shown.returncode == 0, shown.stderr
     assert [name for name in variables.keys() - {"CQS_CONFIG", "POD_IP", "TZ"} if name not in shown.stdout] == []
 
 
