@@ -57,7 +57,7 @@ def test_a_webhook_is_subscribed_confirmed_repaired_and_sent_its_kept_copy(serve
         row.get_by_role("link", name="1 kept").click()
         eye.picture("webhook-kept")
         page.get_by_role("button", name="Redrive 1 kept copy").click()
-        expect(flash(page)).to_have_text("1 copy queued for the webhook.")
+        expect(flash(page)).to_have_text("The move has started.")
         calls = [(call.text, call.status) for call in receiver.wait_for("/hook", 3)]
 
     sns.delete_topic(TopicArn=arn)
