@@ -3,7 +3,6 @@
 from contextlib import suppress
 
 from cqs.errors import StoreUnavailable
-from cqs.model.identity import Role
 from cqs.model.queue import Queue
 from cqs.node.consumers import find_last_receive
 from cqs.service.peek import Peeked
@@ -16,14 +15,9 @@ from .queue_list import get_counts
 _NOT_DELETING = "receives messages and never deletes them"
 
 
-def restrict(context: RequestContext, consumer: Consumer) -> Consumer:
-    """Returns the consumer without its address, if the viewer may only read."""
-    return consumer._replace(address="") if context.viewer.role is Role.READ_ONLY else consumer
-
-
 def describe(context: RequestContext, consumer: Consumer) -> str:
     """Returns a name such as "billing at 10.0.0.7 (invoices-2.1, Boto3/1.40.0)"."""
-    user, address, sdk, application = restrict(context, consumer)
+    user, address, sdk, application = consumer.redact_for(context.viewer.role)
     program = ", ".join(filter(None, (application, sdk)))
     return (user or "a client") + (f" at {address}" if address else "") + (f" ({program})" if program else "")
 

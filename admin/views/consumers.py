@@ -5,7 +5,7 @@ from aiohttp import web
 from cqs.node.consumers import list_consumers
 
 from ..context import RequestContext
-from ..queries.consumers import find_consumer_problems, restrict
+from ..queries.consumers import find_consumer_problems
 
 
 async def show(context: RequestContext) -> web.StreamResponse:
@@ -17,7 +17,7 @@ async def show(context: RequestContext) -> web.StreamResponse:
         "consumers.html",
         queue=queue,
         tab="consumers",
-        rows=[(restrict(context, row.consumer), row, row.consumer in failing) for row in listing.rows],
+        rows=[(row.consumer.redact_for(context.viewer.role), row, row.consumer in failing) for row in listing.rows],
         silent_nodes=listing.silent_nodes,
         problems=find_consumer_problems(context, queue),
     )

@@ -1,7 +1,6 @@
 """Serves ListConsumers, which tells who has polled a queue lately."""
 
 from cqs.api.context import Context
-from cqs.model.identity import Role
 from cqs.node import consumers
 from cqs.service import peek
 from cqs.shapes import consumers as shapes
@@ -13,7 +12,7 @@ async def list_consumers(context: Context, request: shapes.ListConsumersRequest)
     engine, queue = context.engine, await context.queue(request.queue_url)
 
     def name(consumer: Consumer) -> dict[str, str]:
-        return (consumer._replace(address="") if context.caller.role is Role.READ_ONLY else consumer)._asdict()
+        return consumer.redact_for(context.caller.role)._asdict()
 
     last = None
     if request.message_id is not None:

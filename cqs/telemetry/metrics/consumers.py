@@ -14,6 +14,8 @@ from dataclasses import dataclass, field
 from itertools import islice
 from typing import NamedTuple
 
+from cqs.model.identity import Role
+
 TOTAL_MAX, PER_QUEUE_MAX, PER_HOST_MAX = 20_000, 1_000, 16
 """How many consumers are told apart: in all, of a queue, and of one user and address on a queue."""
 SOURCES_MAX, SOURCE_BYTES_MAX = 20_000, 512
@@ -33,6 +35,10 @@ class Consumer(NamedTuple):
     address: str
     sdk: str
     application: str
+
+    def redact_for(self, role: Role) -> Consumer:
+        """Returns the consumer as a user of this role may see it. A read-only user sees no address."""
+        return self._replace(address="") if role is Role.READ_ONLY else self
 
 
 def read_agent(header: bytes) -> tuple[str, str]:
